@@ -219,20 +219,23 @@ fn a_cluster_that_is_not_kept_leaves_nothing_whichever_way_it_is_told_to_end() -
     let temporary = dev.file("tmp");
     std::fs::create_dir(&temporary)?;
     let left = || Ok::<_, std::io::Error>(std::fs::read_dir(&temporary)?.count());
+    let home = dev.directory.path().to_owned();
+    let started_by = |program: &str, options: &[&str]| -> Result<Command> {
+        let mut command = Command::new(program);
+        command.args(options).arg(artefacts::binary()?).args(["dev", "--shards", "16", "--nodes", "1"]);
+        clean_environment(&mut command, &home);
+        command.stdin(Stdio::null()).env("TMPDIR", &temporary);
+        Ok(command)
+    };
     for signal in ["TERM", "HUP"] {
-        let mut command = dev.command()?;
-        command.env("TMPDIR", &temporary).args(["dev", "--shards", "16", "--nodes", "1"]);
-        dev.run(command, 1)?;
+        // The tests may run under nohup themselves, and a signal that is ignored stays so in each child.
+        dev.run(started_by("env", &["--default-signal=HUP"])?, 1)?;
         ensure!(left()? == 1, "its directory is elsewhere");
         dev.end_by(signal)?;
         ensure!(left()? == 0, "after {signal} something is left");
     }
     // Under nohup it outlives its terminal.
-    let mut command = Command::new("nohup");
-    command.arg(artefacts::binary()?);
-    clean_environment(&mut command, dev.directory.path());
-    command.stdin(Stdio::null()).env("TMPDIR", &temporary).args(["dev", "--shards", "16", "--nodes", "1"]);
-    dev.run(command, 1)?;
+    dev.run(started_by("nohup", &[])?, 1)?;
     dev.signal("HUP")?;
     dev.check()?;
     dev.end()
