@@ -36,6 +36,11 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
     if *request.method() == Method::CONNECT {
         return Err(Problem::new(Code::NotImplemented, "CONNECT is for proxies, and a node is none"));
     }
+    // Other upgrades, as to h2c, are offers: their clients go on without.
+    if headers.get(header::UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+        let words = "nodes open no WebSockets: send plain requests, or read a streamed response";
+        return Err(Problem::new(Code::NotImplemented, words));
+    }
     let codings = headers.get_all(header::TRANSFER_ENCODING).iter().filter_map(|line| line.to_str().ok());
     // A list may have empty places.
     let mut codings = codings.flat_map(|line| line.split(',')).map(str::trim).filter(|name| !name.is_empty());
@@ -100,6 +105,8 @@ mod tests {
         assert_eq!(checked("GET", &[]), Ok(()));
         assert_eq!(checked("GET", &[("host", "a"), ("host", "b")]), Err(Code::BadRequest));
         assert_eq!(checked("POST", &[("transfer-encoding", "gzip, chunked")]), Err(Code::NotImplemented));
+        assert_eq!(checked("GET", &[("upgrade", "WebSocket")]), Err(Code::NotImplemented));
+        assert_eq!(checked("GET", &[("upgrade", "h2c")]), Ok(()));
         assert_eq!(checked("CONNECT", &[("host", "a")]), Err(Code::NotImplemented));
     }
 
