@@ -149,3 +149,20 @@ async fn a_connection_that_leaves_replies_unread_gets_no_more_of_them_and_all_ot
     }
     while call("ok", "").await.unwrap().status() != 200 {}
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_that_run_side_by_side_leave_no_more_unread_than_one_after_another() {
+    let limits = Limits { calls_in_flight_bytes_max: 32 << 20, ..Limits::default() };
+    let world = World::start_with(1, limits, patient()).await;
+    world.client(0).deploy("faulty").await;
+    let (sender, _tasks) = connect(&world).await;
+    let call = |key: usize| {
+        let path = format!("/v1/call/faulty/{key}?method=big-reply");
+        sender.clone().send_request(post(&path, Full::from("8000000").boxed_unsync()))
+    };
+    let replies = join_all((0..40).map(call)).await;
+    let unread = replies.iter().filter(|reply| reply.as_ref().unwrap().status() == 200).count();
+    // One fills the connection's share. Those that end at the same moment, one on each thread, pass with it.
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    assert!((1..=2 * threads).contains(&unread), "{unread} of 40 are answered");
+}

@@ -1,7 +1,7 @@
 //! How many calls, and how many bytes of them, a node has taken and not answered: bounded, so that callers cannot fill its memory.
 //!
-//! Nobody knows how large a reply will be. So a call is held against what is in use twice: when it comes, and when its turn has come, since
-//! replies of those before it are there by then. Of a call that has run, nothing is taken back.
+//! Nobody knows how large a reply will be. So a call is held against what is in use three times: when it comes, when its turn has come,
+//! and when its guest has answered, before anything is written.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +23,8 @@ pub struct InFlight {
 
 /// Replies up to this size are not counted once the call is over: connections are bounded, and each has one.
 const SMALL_REPLY_BYTES: usize = 64 << 10;
+/// How many times the bound the replies of calls that are carried out may fill: to lose one is the last resort.
+const HELD_BOUNDS_MAX: u64 = 2;
 
 tokio::task_local! {
     /// That of the connection whose request the task answers.
@@ -120,15 +122,22 @@ impl InFlight {
         Ok(room)
     }
 
-    /// Counts a reply until its bytes are gone, however slowly its caller reads. It is there already, so it
-    /// is taken beyond the bound as well; then the next calls are refused.
-    pub fn hold(self: &Arc<Self>, reply: Bytes) -> Bytes {
+    /// Counts a reply until its bytes are gone, however slowly its caller reads. Its call cannot be taken back, so
+    /// it is taken beyond the bound as well; then the next calls are refused.
+    ///
+    /// # Errors
+    /// `owner-lost`, far beyond the bound: other nodes have answered more than callers read here.
+    pub fn hold(self: &Arc<Self>, reply: Bytes) -> Result<Bytes, Problem> {
         if reply.len() <= SMALL_REPLY_BYTES {
-            return reply;
+            return Ok(reply);
+        }
+        if self.bytes.load(Ordering::Relaxed) > self.bytes_max.saturating_mul(HELD_BOUNDS_MAX) {
+            let words = "the call was carried out, and this node has no room for its reply: too many others wait to be read";
+            return Err(Problem::new(Code::OwnerLost, words));
         }
         let counted = Reply::of(self);
         counted.add(reply.len() as u64);
-        Bytes::from_owner(Held { reply, _counted: counted })
+        Ok(Bytes::from_owner(Held { reply, _counted: counted }))
     }
 
     /// How many calls are in flight now.
@@ -160,11 +169,17 @@ impl Room {
         self.reply.share.as_ref().map_or(Ok(()), |share| share.check())
     }
 
-    /// Counts the reply that the call has come to.
-    pub fn keep(&self, reply: &Bytes) {
-        if reply.len() > SMALL_REPLY_BYTES {
+    /// Counts the reply that the guest has given, and says so, unless calls beside it have taken all room.
+    #[must_use]
+    pub fn keep(&self, reply: &Bytes) -> bool {
+        if reply.len() <= SMALL_REPLY_BYTES {
+            return true;
+        }
+        let has_room = self.begin().is_ok();
+        if has_room {
             self.reply.add(reply.len() as u64);
         }
+        has_room
     }
 }
 
@@ -228,11 +243,20 @@ mod tests {
         assert!(waits.begin().is_ok());
         // What all have left unread together is bounded, too.
         let replies: Vec<_> = (0..11).map(|_| in_flight.hold(reply())).collect();
-        assert!(other.begin().is_err());
+        assert!(other.begin().is_err() && !other.keep(&reply()));
         drop(replies);
-        other.keep(&reply());
+        assert!(other.keep(&reply()));
         assert_eq!(in_flight.bytes.load(Ordering::Relaxed), 1 << 20);
         drop((other, waits));
         assert_eq!(in_flight.bytes.load(Ordering::Relaxed) + share.bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn replies_of_other_nodes_are_held_up_to_twice_the_bound() {
+        let in_flight = InFlight::new(10, 4 << 20, Gauge::default());
+        let held: Vec<_> = (0..20).map(|_| in_flight.hold(vec![0; 1 << 20].into())).collect();
+        assert_eq!(held.iter().flatten().count(), 9);
+        assert_eq!(held[9].as_ref().unwrap_err().code, Code::OwnerLost);
+        assert!(in_flight.hold("a small one".into()).is_ok());
     }
 }

@@ -4,6 +4,7 @@
 
 mod context;
 mod dividing;
+mod ending;
 mod expiring;
 mod job;
 mod mending;
@@ -20,9 +21,9 @@ use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::Earlier;
 use shardloom_host::{StateError, StateView};
-use shardloom_protocol::call::{Executed, Given, GuestFailure, GuestReply};
+use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::ids::{Epoch, Position, ShardId};
+use shardloom_sharding::ids::{Position, ShardId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::attempt::Attempt;
@@ -56,9 +57,6 @@ use writing::Changes;
 /// The longest that one call may hold its shard, waiting for a thread included. The caller's own deadline does not count
 /// here: a hurried caller would throw the guest's memory away for all others.
 const CALL_HOLDS_SHARD_MAX: Duration = Duration::from_secs(60);
-
-/// How long after the disk of a shard's owner is full a call waits for another owner, where there may be one.
-const FULL_MOVE_WAIT: Duration = Duration::from_secs(5);
 
 /// How long a call waits at most until this node has heard what time it is for timers: members that do not answer must not
 /// keep it from serving.
@@ -220,9 +218,6 @@ impl ShardTask {
         let (Ended { outcome, wrote, upto }, left) =
             gate.beside(self.call(&job, needs, &workload, (&view, &opened))).await;
         self.gate = gate;
-        if let (Some(room), Outcome::Ran { answer: Ok(reply), .. }) = (&needs.room, &outcome) {
-            room.keep(&reply.body);
-        }
         if workload.spec.state_scope == StateScope::Object {
             self.give_back(&workload, &opened, upto);
         }
@@ -397,6 +392,11 @@ impl ShardTask {
         let (epoch, version) = (warm.epoch, warm.edition.version);
         let is_dropped = !writes.is_empty() && needs.request.is_preflight();
         let written = match &answer {
+            Ok(Ok(reply)) if needs.room.as_ref().is_some_and(|room| !room.keep(&reply.body)) => {
+                Err(NotWritten::Busy(
+                    "this node has no room for the reply: too many others wait to be read".into(),
+                ))
+            }
             Ok(Ok(_)) if is_dropped => Ok(Wrote::Nothing),
             Ok(Ok(_)) if !writes.is_empty() && job.object.as_ref().is_some_and(|object| object.is_read) => {
                 let method = &needs.request.method;
@@ -414,58 +414,6 @@ impl ShardTask {
         let written = self.unless_deleted(job, written);
         self.keep(workload, warm, written.is_ok() && !is_dropped);
         self.ended(workload, written, answer, (epoch, version), state.last())
-    }
-
-    /// What comes of a call that has run.
-    fn ended(
-        &self,
-        workload: &Workload,
-        written: Result<Wrote, NotWritten>,
-        answer: Result<Result<GuestReply, GuestFailure>, Problem>,
-        (epoch, version): (Epoch, u64),
-        upto: Position,
-    ) -> Ended {
-        let nothing = |outcome, upto| Ended { outcome, wrote: Wrote::Nothing, upto };
-        match (written, answer) {
-            (Ok(wrote), Ok(answer)) => {
-                Ended { outcome: Outcome::Ran { epoch, version, given: Given::Now, answer }, wrote, upto }
-            }
-            (Ok(wrote), Err(problem)) => Ended { outcome: Outcome::Failed(problem.at(epoch)), wrote, upto },
-            (Err(NotWritten::NotServed), _) => nothing(Outcome::NotRun, upto),
-            (Err(NotWritten::Deleted), _) => {
-                let problem = deleted(&workload.name).executed(Executed::RolledBack);
-                nothing(Outcome::Failed(problem.at(epoch)), upto)
-            }
-            (Err(NotWritten::DiskFull { full_for }), _) if self.is_moving(full_for) => {
-                nothing(Outcome::NotRun, upto)
-            }
-            (Err(error), _) => {
-                let (code, executed) = match error {
-                    NotWritten::TooLarge(_) => (Code::GuestLimit, Executed::RolledBack),
-                    // Nothing is left of it, and its instance goes: as if it had not run, unless it may have sent something out.
-                    NotWritten::DiskFull { .. } if workload.spec.grants.is_empty() => {
-                        (Code::DiskFull, Executed::No)
-                    }
-                    NotWritten::DiskFull { .. } => (Code::DiskFull, Executed::RolledBack),
-                    NotWritten::Busy(_) => (Code::Overloaded, Executed::RolledBack),
-                    NotWritten::NoReceiver(_) => (Code::ShardFunctionFailed, Executed::RolledBack),
-                    _ => (Code::Internal, Executed::RolledBack),
-                };
-                let problem = Problem::new(code, error.to_string()).executed(executed);
-                nothing(Outcome::Failed(problem.at(epoch)), upto)
-            }
-        }
-    }
-
-    /// Whether the shard is about to go to a node that has room: its caller is better off late than refused.
-    fn is_moving(&self, full_for: Duration) -> bool {
-        full_for < FULL_MOVE_WAIT && self.context.fabric.view().has_room_elsewhere()
-    }
-
-    /// What a call has come to, unless its workload's state was deleted since it was taken: the guest may have read half of it, and what it has
-    /// written is where nobody reads.
-    fn unless_deleted(&self, job: &Job, written: Result<Wrote, NotWritten>) -> Result<Wrote, NotWritten> {
-        if is_deleted(job, &self.context.fabric.view()) { Err(NotWritten::Deleted) } else { written }
     }
 }
 

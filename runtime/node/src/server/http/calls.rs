@@ -64,6 +64,7 @@ pub(super) fn respond(
     default_type: Option<&'static str>,
     started: Instant,
 ) -> Response {
+    let result = result.and_then(|answer| held(answer, &server.router.in_flight));
     let outcome = outcome(&result);
     if matches!(&result, Err(problem) if problem.code.status() >= 500 && problem.executed == Executed::No) {
         server.router.records.traffic.refuse(moment_now());
@@ -75,9 +76,17 @@ pub(super) fn respond(
         server.metrics.observe_call(workload, outcome, started.elapsed());
     }
     match result {
-        Ok(answer) => answered(answer, default_type, &view, &server.router.in_flight),
+        Ok(answer) => answered(answer, default_type, &view),
         Err(problem) => refused(problem),
     }
+}
+
+/// The same answer, whose body is counted until its caller has read it.
+fn held(mut answer: Answer, in_flight: &Arc<InFlight>) -> Result<Answer, Problem> {
+    if let Ok(reply) = &mut answer.said {
+        reply.body = in_flight.hold(std::mem::take(&mut reply.body))?;
+    }
+    Ok(answer)
 }
 
 /// Ends the span of a call.
@@ -411,17 +420,12 @@ async fn read(
 }
 
 /// The response with a guest's answer.
-fn answered(
-    answer: Answer,
-    default_type: Option<&'static str>,
-    view: &View,
-    in_flight: &Arc<InFlight>,
-) -> Response {
+fn answered(answer: Answer, default_type: Option<&'static str>, view: &View) -> Response {
     let place = answer.place;
     let mut response = match answer.said {
         Ok(mut reply) => {
             let behind = split(&mut reply.headers);
-            let body = in_flight.hold(reply.body);
+            let body = reply.body;
             let mut response = Response::default();
             *response.status_mut() = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::BAD_GATEWAY);
             *response.headers_mut() = headers::from_guest(reply.headers, default_type);
