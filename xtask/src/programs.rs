@@ -12,11 +12,12 @@ use crate::step::{self, Step};
 
 /// Packages whose test programs read nothing of the repository, and start nothing that is built here: as long
 /// as such a program is the same, it passes again.
-const ALONE: [&str; 9] = [
+const ALONE: [&str; 10] = [
     "runtime/api",
     "runtime/cluster",
     "runtime/control",
     "runtime/discovery",
+    "runtime/objects",
     "runtime/protocol",
     "runtime/sharding",
     "runtime/store",

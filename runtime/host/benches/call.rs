@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use divan::{Bencher, black_box};
-use shardloom_host::messages::Recipients;
-use shardloom_host::timers::Clock;
+use shardloom_host::Clock;
+use shardloom_host::Recipients;
 use shardloom_host::{
     Compiler, HandlerInstance, Host, HostOptions, Limits, LogSink, Place, PreparedHandler, Request, Setting,
     ShardFunction, ShardLoad, SharedLog, SpanSink, StateError, StateView, Weigher,

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use shardloom_objects::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
 use wasmtime::component::{Resource, ResourceTable};
 
-use crate::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
 use crate::limits::Limits;
 
 /// Pages whose cursors are kept for a call; with more of them, some are forgotten.

@@ -1,9 +1,10 @@
 //! One call, as plain data: request, reply, and every way in which it can end.
 
+use shardloom_objects::Write;
+
 use crate::bindings::shard_handler::exports::shardloom::shard::handler as wit;
 use crate::fields::readable;
 use crate::limits::Limits;
-use crate::state::Write;
 use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind, cut};
 
 /// One call.

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use shardloom_objects::StateView;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
@@ -16,22 +17,21 @@ use crate::bounds::{Bounds, CallBounds};
 use crate::buckets::Buckets;
 use crate::call::{CallEnd, CallError, Ended, Reply, ReplyBounds, Request};
 use crate::call_trace::{CallTrace, SpanSink};
+use crate::clock::Clock;
 use crate::digest::Digest;
 use crate::guest::{Guest, Place};
 use crate::http::{HttpExports, HttpPre};
 use crate::imports::link;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, SharedLog};
-use crate::messages::Recipients;
 use crate::missing;
 use crate::outgoing::Outgoing;
+use crate::recipients::Recipients;
 use crate::run_time::RunTime;
 use crate::slots::{Slot, instances_max};
 use crate::stage::Stage;
-use crate::state::StateView;
 use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind};
 use crate::ticker::Ticker;
-use crate::timers::Clock;
 use crate::transaction::{Transaction, WriteBounds};
 use crate::world::World;
 

@@ -11,15 +11,15 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use shardloom_objects::StateError;
+use shardloom_objects::key_layout::Space;
 use wasmtime::component::{HasSelf, Linker, Resource};
 
 use crate::bindings::shard_handler::wasi;
 use crate::buckets::{Bucket, Cas};
 use crate::guest::Guest;
-use crate::key_layout::Space;
 use crate::limits::Limits;
 use crate::scan::SCAN_ROWS_MAX;
-use crate::state::StateError;
 use crate::transaction::{Transaction, after};
 
 /// Keys that one operation of `batch` may name, because the guest's clock does not tick while the host works

@@ -17,28 +17,23 @@
 //! - workloads: [`handler`], [`call`], [`stop`], and for components of wasi:http `http`, `streams`, [`fields`], `wasi`
 //!   and [`outgoing`]; over `guest`, `imports`, `bounds`, `memory`, `run_time`, `slots`, `ticker`, `turns`,
 //!   `background`, [`logs`], `bindings`;
-//! - a call's state: [`state`], [`key_layout`], `transaction`, `stage`, [`scan`]; `plain_store`,
-//!   `buckets`, `keyvalue`, [`timers`], `own_timers`, [`messages`], `own_messages`, [`expiry`] and `own_expiry` over them;
+//! - a call's state, whose rows are those of [`shardloom_objects`]: `transaction`, `stage`, [`scan`]; over them
+//!   `plain_store`, `buckets`, `keyvalue`, `own_timers` with `clock`, `own_messages` with `recipients`, `own_expiry`;
 //! - plug-ins: [`shard_function`], [`weigher`], over `pure`.
 
 pub mod call;
 pub mod digest;
-pub mod expiry;
 pub mod fields;
 pub mod handler;
 pub mod host;
-pub mod key_layout;
 pub mod limits;
 pub mod logs;
-pub mod messages;
 pub mod options;
 pub mod outgoing;
 pub mod refusal;
 pub mod scan;
 pub mod shard_function;
-pub mod state;
 pub mod stop;
-pub mod timers;
 pub mod weigher;
 pub mod world;
 
@@ -48,6 +43,7 @@ mod bindings;
 mod bounds;
 mod buckets;
 mod call_trace;
+mod clock;
 mod compile;
 mod compile_child;
 mod compile_once;
@@ -66,6 +62,7 @@ mod own_messages;
 mod own_timers;
 mod plain_store;
 mod pure;
+mod recipients;
 mod resident;
 mod run_time;
 mod slots;
@@ -79,6 +76,7 @@ mod wasi;
 
 pub use call::{CallEnd, CallError, Failure, HttpTarget, Reply, Request};
 pub use call_trace::{GuestSpan, SpanSink};
+pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
 pub use digest::Digest;
@@ -91,11 +89,12 @@ pub use memory::{bound_memory, memory_is_short};
 pub use options::{CompileBounds, Compiler, HostOptions};
 pub use outgoing::{AHEAD_BYTES_MAX, Outgoing, OutgoingBody, OutgoingError, Patience, Sent};
 pub use outline::{Inspection, Standing, inspect};
+pub use recipients::Recipients;
 pub use refusal::Refusal;
 pub use scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shard_function::{ShardFunction, ShardFunctionError};
+pub use shardloom_objects::{Scan, StateError, StateView, Write};
 pub use slots::instances_max;
-pub use state::{Scan, StateError, StateView, Write};
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, Broken, IncomingBody, Part, Streams};
 pub use turns::computing_max;

@@ -1,8 +1,9 @@
-//! `shardloom:shard/expiry`: values that [expire](crate::expiry), as the guest writes them.
+//! `shardloom:shard/expiry`: values that [expire](shardloom_objects::expiry), as the guest writes them.
+
+use shardloom_objects::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
 
 use crate::bindings::shard_handler::shardloom::shard::expiry as wit;
 use crate::guest::Guest;
-use crate::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
 use crate::stage::Closed;
 use wit::StoreError;
 

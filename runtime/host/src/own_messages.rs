@@ -1,11 +1,12 @@
-//! `shardloom:shard/messages`: the [messages](crate::messages) that the call under way sends.
+//! `shardloom:shard/messages`: the [messages](shardloom_objects::messages) that the call under way sends.
+
+use shardloom_objects::key_layout::Space;
+use shardloom_objects::messages::{Sent, encode};
+use shardloom_objects::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX};
 
 use crate::bindings::shard_handler::shardloom::shard::messages as wit;
 use crate::guest::Guest;
-use crate::key_layout::Space;
-use crate::messages::{Sent, encode};
 use crate::stage::Closed;
-use crate::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX};
 use crate::transaction::Refused;
 use wit::MessageError;
 

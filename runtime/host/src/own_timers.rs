@@ -1,14 +1,14 @@
-//! `shardloom:shard/timers`: the [timers](crate::timers) of the call's key, as the guest has them.
+//! `shardloom:shard/timers`: the [timers](shardloom_objects::timers) of the call's key, as the guest has them.
 
 use bytes::Bytes;
+use shardloom_objects::StateError;
+use shardloom_objects::key_layout::Space;
+use shardloom_objects::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX, NAME_BYTES_MAX, Timer};
 use shardloom_sharding::timers::{EVERY_MS_MIN, Schedule};
 
 use crate::bindings::shard_handler::shardloom::shard::timers as wit;
 use crate::guest::Guest;
-use crate::key_layout::Space;
 use crate::stage::Closed;
-use crate::state::StateError;
-use crate::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX, NAME_BYTES_MAX, Timer};
 use crate::transaction::{Refused, after};
 use wit::{Due, TimerError};
 

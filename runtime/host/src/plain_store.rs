@@ -1,10 +1,10 @@
 //! `shardloom:shard/store`: the workload's state as the guest has it, key by key and in order.
 
 use bytes::Bytes;
+use shardloom_objects::key_layout::Space;
 
 use crate::bindings::shard_handler::shardloom::shard::store;
 use crate::guest::Guest;
-use crate::key_layout::Space;
 use crate::stage::Closed;
 use crate::transaction::Refused;
 use store::StoreError;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::key_layout::Space;
+use shardloom_objects::key_layout::Space;
 
 /// The most rows of one answer to a scan, whatever limit the guest names, because the host holds them until
 /// the guest has them.

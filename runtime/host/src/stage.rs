@@ -3,7 +3,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::state::StateError;
+use shardloom_objects::StateError;
+
 use crate::transaction::Transaction;
 
 /// What a guest's state is at this moment; a clone is the same.

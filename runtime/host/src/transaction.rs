@@ -12,12 +12,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom_objects::expiry::of_value;
+use shardloom_objects::key_layout::Space;
+use shardloom_objects::{Scan, StateError, StateView, Write};
 
-use crate::expiry::of_value;
-use crate::key_layout::Space;
 use crate::limits::Limits;
 use crate::scan::{Filling, Page};
-use crate::state::{Scan, StateError, StateView, Write};
 
 /// What a call has done so far.
 pub(crate) struct Transaction {

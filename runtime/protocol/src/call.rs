@@ -6,6 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{Epoch, ShardId};
 
+/// The header that tells guests who calls. Callers cannot send it themselves: nodes drop all whose names begin like this one.
+pub const CALLER: &str = "shardloom-caller";
+
 /// A call as the router forwards it; the deadline is what is left of it at sending, since clocks are not compared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {

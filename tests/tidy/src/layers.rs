@@ -21,16 +21,17 @@ const HOMES: [(&str, &str); 12] = [
 ];
 
 /// The crates of the runtime, and for each the others that it may name.
-const MAY_NAME: [(&str, &[&str]); 12] = [
+const MAY_NAME: [(&str, &[&str]); 13] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
+    ("runtime/objects", &["sharding", "protocol"]),
     ("runtime/control", &["sharding", "protocol"]),
     ("runtime/api", &["sharding", "protocol", "control"]),
     ("runtime/page", &[]),
     ("runtime/store", &["sharding", "protocol"]),
     ("runtime/transport", &["sharding", "protocol"]),
     ("runtime/discovery", &[]),
-    ("runtime/host", &["sharding", "protocol"]),
+    ("runtime/host", &["sharding", "protocol", "objects"]),
     ("runtime/cli", &["sharding", "protocol", "control", "api", "transport", "host"]),
     ("runtime/cluster", &["sharding", "protocol", "control", "store", "transport", "discovery", "host"]),
     (
@@ -38,6 +39,7 @@ const MAY_NAME: [(&str, &[&str]); 12] = [
         &[
             "sharding",
             "protocol",
+            "objects",
             "control",
             "api",
             "cli",

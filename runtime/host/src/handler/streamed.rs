@@ -4,13 +4,13 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Instant;
 
+use shardloom_objects::StateView;
 use tokio::sync::oneshot;
 use tokio::time::sleep_until;
 
 use super::{Exports, HandlerInstance};
 use crate::call::{CallEnd, CallError, Request};
 use crate::http::Passage;
-use crate::state::StateView;
 use crate::stop::TimeoutKind;
 use crate::streams::{Broken, Streams};
 use crate::transaction::Transaction;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
+use shardloom_objects::key_layout::Space;
+use shardloom_objects::{StateError, StateView};
 
 use super::{Refused, Transaction, WriteBounds, after};
-use crate::key_layout::Space;
 use crate::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
-use crate::state::{StateError, StateView};
 
 const BOUNDS: WriteBounds = WriteBounds {
     key_bytes: 3,

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use shardloom_host::messages::Recipients;
-use shardloom_host::timers::Clock;
+use shardloom_host::Clock;
+use shardloom_host::Recipients;
 use shardloom_host::{
     CallError, Compiler, Digest, HandlerInstance, Host, HostOptions, InstantiateError, Limits, LogSink,
     Outgoing, Place, PreparedHandler, Reply, Request, Setting, SharedLog, SpanSink,

@@ -1,7 +1,8 @@
 //! `posted`: messages within a call's transaction.
 
-use shardloom_host::messages::{Recipients, Sent, Staged, decode};
+use shardloom_host::Recipients;
 use shardloom_host::{Failure, Limits};
+use shardloom_objects::messages::{Sent, Staged, decode};
 
 use crate::fixture::{Fixture, ample_time};
 use crate::state::State;

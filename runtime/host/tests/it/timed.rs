@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use shardloom_host::key_layout::TIMERS;
-use shardloom_host::timers::{Clock, DUE, GIVEN_UP, Timer, TimerName};
+use shardloom_host::Clock;
 use shardloom_host::{Failure, Limits};
+use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::timers::{DUE, GIVEN_UP, Timer, TimerName};
 
 use crate::fixture::{Fixture, ample_time};
 use crate::state::State;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use shardloom_host as host;
-use shardloom_host::messages::Recipients;
-use shardloom_host::timers::Clock;
+use shardloom_host::Clock;
+use shardloom_host::Recipients;
 use shardloom_host::{
     HandlerInstance, Host, LoadError, Place, PreparedHandler, Setting, ShardFunction, SharedLog, SpanSink,
     Weigher,

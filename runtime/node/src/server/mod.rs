@@ -35,7 +35,6 @@ pub mod healing;
 pub mod health;
 pub mod http;
 pub mod labels;
-pub mod large_values;
 pub mod latencies;
 pub mod limits;
 pub mod loads;

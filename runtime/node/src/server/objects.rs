@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use shardloom_api::objects::{ListQuery, Mend, Mended, Objects, Row, RowChange, Rows, RowsQuery};
-use shardloom_host::{StateError, StateView as _, key_layout};
+use shardloom_host::{StateError, StateView as _};
+use shardloom_objects::key_layout;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::objects::{ObjectRows, ObjectsAsk, ObjectsFound, RowChanges};
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 use super::allow::{AllowedAct, Identity};
 use super::backup::{committed, following};
 use super::calls::errand::Errand;
-use super::calls::object_state::{self, ObjectState};
+use super::calls::object_key;
 use super::calls::trip::Taken;
 use super::deploy::note;
 use super::escapes::{escaped, unescaped};
@@ -31,6 +32,7 @@ use super::node_server::NodeServer;
 use super::problem::{Code, Problem};
 use super::state::{ShardState, WorkloadState};
 use super::view::Workload;
+use shardloom_objects::object::{self, ObjectState};
 
 /// Objects of one page: few enough for one message.
 const OBJECTS_MAX: usize = 1_000;
@@ -101,8 +103,8 @@ pub async fn own_objects(server: &NodeServer, ask: &ObjectsAsk) -> Result<Object
         let Ok(permit) = server.fabric.enter(shard) else { continue };
         let Some(state) = server.fabric.state(shard, permit.epoch()) else { continue };
         let start = match &ask.after {
-            Some(after) if *after >= ask.prefix => object_state::after(after),
-            _ => object_state::from(&ask.prefix),
+            Some(after) if *after >= ask.prefix => object::after(after),
+            _ => object::from(&ask.prefix),
         };
         if let Some(object) = first(&*state, ask, &start).map_err(|error| error.to_string())? {
             next.push(Reverse((object, states.len())));
@@ -114,7 +116,7 @@ pub async fn own_objects(server: &NodeServer, ask: &ObjectsAsk) -> Result<Object
     }
     let mut objects = Vec::new();
     while let Some(Reverse((object, of))) = next.pop().filter(|_| objects.len() < ask.limit) {
-        let after = first(&*states[of], ask, &object_state::after(&object));
+        let after = first(&*states[of], ask, &object::after(&object));
         if let Some(object) = after.map_err(|error| error.to_string())? {
             next.push(Reverse((object, of)));
         }
@@ -127,7 +129,7 @@ pub async fn own_objects(server: &NodeServer, ask: &ObjectsAsk) -> Result<Object
 /// The first object from there on that is asked for.
 fn first(state: &dyn ShardState, ask: &ObjectsAsk, start: &Bytes) -> Result<Option<String>, StateError> {
     let row = state.scan(&ask.workload, start, None, 1, 0)?.into_iter().next();
-    let object = row.and_then(|(row, _)| object_state::object_of(&row).map(str::to_owned));
+    let object = row.and_then(|(row, _)| object::object_of(&row).map(str::to_owned));
     Ok(object.filter(|object| object.starts_with(&ask.prefix)))
 }
 
@@ -137,7 +139,7 @@ fn first(state: &dyn ShardState, ask: &ObjectsAsk, start: &Bytes) -> Result<Opti
 /// There is no such workload, it keeps no objects, or the shard is not served now.
 pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<Rows, Problem> {
     let workload = of_objects(server, name)?;
-    object_state::check(&query.key)?;
+    object_key::check(&query.key)?;
     let view = server.fabric.view();
     let shard = server.router.place(&view, &workload, &query.key).await?;
     let after = query.after.as_deref().map(unescaped).transpose()?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_host as host;
+use shardloom_protocol::call::CALLER;
 use shardloom_protocol::call::Call;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
@@ -12,7 +13,6 @@ use shardloom_protocol::shown::{Shown, ShownCall};
 use shardloom_sharding::ids::NodeId;
 use tokio::time::Instant;
 
-use super::admission::CALLER;
 use super::allow::Identity;
 use super::calls::errand::Errand;
 use super::calls::passed_on;

@@ -12,7 +12,7 @@ use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::{Position, Tail};
 use tokio::sync::watch;
 
-use super::large_values::{is_value, names_of, whole};
+use shardloom_objects::parts::{is_value, names_of, whole};
 
 /// Whether something may be written, by where the newest write stands ([`ShardState::last`]). It must not
 /// wait.

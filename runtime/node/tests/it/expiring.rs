@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use shardloom::server::state::ShardState;
-use shardloom_host::expiry::EXPIRY;
-use shardloom_host::key_layout::TIMERS;
-use shardloom_host::timers::DUE;
+use shardloom_objects::expiry::EXPIRY;
+use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::timers::DUE;
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::sleep;
 

@@ -1,10 +1,10 @@
 //! Values that the database does not take in one piece, and calls that change more than one entry of the log holds.
 
 use serde_json::json;
-use shardloom::server::large_values::PARTS_SINCE;
 use shardloom::server::state::ShardState;
 use shardloom_control::Level;
-use shardloom_host::expiry::EXPIRY;
+use shardloom_objects::expiry::EXPIRY;
+use shardloom_objects::rows::Kind;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::key::shard_of_str;
 
@@ -75,7 +75,7 @@ async fn while_a_member_is_older_a_call_writes_as_much_as_it_always_could() {
     let world = World::start(1).await;
     let client = world.client(0);
     deploy(&client, "scripted", "shard").await;
-    world.change(|view| view.formats = Level(PARTS_SINCE.0 - 1));
+    world.change(|view| view.formats = Level(Kind::BesideValue.level() - 1));
     let rows =
         |count: usize| (0..count).map(|row| format!("set-bytes row-{row} 40000\n")).collect::<String>();
     call(&client, "a", "", rows(25).as_bytes()).await;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use shardloom::server::state::ShardState;
-use shardloom_host::key_layout::TIMERS;
-use shardloom_host::timers::{DUE, GIVEN_UP};
+use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::timers::{DUE, GIVEN_UP};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;

@@ -30,9 +30,6 @@ pub use settings::check;
 /// How often nodes tell each other what they have counted.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 
-/// The header that tells guests who calls. Callers cannot send it themselves: nodes drop all whose names begin like this one.
-pub const CALLER: &str = "shardloom-caller";
-
 /// What a node knows to decide that by.
 #[derive(Debug)]
 pub struct Admission {

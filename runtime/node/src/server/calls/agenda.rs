@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use shardloom_host::timers::{DUE, GIVEN_UP, due_row};
+use shardloom_objects::timers::{DUE, GIVEN_UP, due_row};
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::Notify;

@@ -1,11 +1,11 @@
 //! What a call is told that earlier attempts may have carried out.
 
 use shardloom_cluster::shards::state::Earlier;
-use shardloom_host::StateError;
+use shardloom_host::{StateError, StateView};
+use shardloom_objects::replies::{Idempotent, Known};
 use shardloom_protocol::call::{Given, GuestReply};
 use shardloom_sharding::ids::{Epoch, Position};
 
-use super::idempotency::{Idempotent, Known};
 use super::outcome::Outcome;
 use crate::server::problem::{Code, Problem};
 use crate::server::state::ShardState;
@@ -18,7 +18,7 @@ use crate::server::state::ShardState;
 pub fn settled(
     state: &dyn ShardState,
     request: u128,
-    (workload, keyed): (&str, Option<&Idempotent>),
+    (view, keyed): (&dyn StateView, Option<&Idempotent>),
     (epoch, version): (Epoch, u64),
 ) -> Result<Option<(Outcome, Position)>, StateError> {
     let ran = |version, given, reply: GuestReply| Outcome::Ran { epoch, version, given, answer: Ok(reply) };
@@ -34,7 +34,7 @@ pub fn settled(
         Earlier::Unknown => (state.last(), Given::Before, IN_DOUBT),
     };
     // Under an idempotency key larger replies are kept, and for longer.
-    let known = keyed.map_or(Ok(Known::Nothing), |call| call.look_up(state, workload))?;
+    let known = keyed.map_or(Ok(Known::Nothing), |call| call.look_up(view))?;
     let words = match known {
         Known::Replied(version, Some(reply)) => return Ok(Some((ran(version, given, reply), upto))),
         Known::Replied(_, None) => CARRIED_OUT,

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use shardloom_control::AccessTokens;
+use shardloom_protocol::call::CALLER;
 use shardloom_protocol::call::GuestRequest;
 
-use crate::server::admission::CALLER;
 use crate::server::allow::AllowedRun;
 use crate::server::secret::shows_token;
 

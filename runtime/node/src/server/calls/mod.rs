@@ -4,13 +4,12 @@
 //! what it remembers of one call, [`request_ids`] gives it its name, [`placing`] finds the shard of its key; [`dispatch`] hands a call to a shard
 //! task here, [`forward`] to the owner elsewhere, [`wait`] keeps it; [`exchange`] holds the bodies of one
 //! that streams them, [`passing`] takes them to the owner, in `chunks`, where [`passed_on`] answers, and [`elsewhere`] sends the caller there; [`slots`] holds the shard tasks, [`task`] is
-//! one of them, with [`ticket`], [`opened`] is the state that its calls run on, with [`shared_rows`] and [`expiry_rows`], [`instances`] has guests for
+//! one of them, with [`ticket`], [`opened`] is the state that its calls run on, with [`shared_rows`], [`instances`] has guests for
 //! objects, [`reading`] lets calls run beside each other that write nothing, [`gate`] keeps its results until they may leave, [`commit_latency`] says how
 //! long that takes, [`earlier`] says what became of a call that may have been carried out before,
 //! [`errand`] says what is done in a call's turn, `introduced` what a component is told of its caller, [`agenda`] when timers are due, [`undelivered`] where
-//! messages wait, by [`places`], [`idempotency`] finds the
-//! first reply of a call that is made again, [`object_state`] is what a call sees where each key has a state
-//! of its own, [`outcome`] turns what the host says into what callers hear, [`version_counts`] says how each
+//! messages wait, by [`places`], [`idempotency`] and [`object_key`] check the keys of a request,
+//! [`outcome`] turns what the host says into what callers hear, [`version_counts`] says how each
 //! version fares, [`records`] what is remembered of calls for people: [`traffic`] and [`last_calls`], [`failed_functions`] remembers keys that
 //! have no shard.
 
@@ -23,7 +22,6 @@ pub mod earlier;
 pub mod elsewhere;
 pub mod errand;
 pub mod exchange;
-pub mod expiry_rows;
 pub mod failed_functions;
 pub mod forward;
 pub mod gate;
@@ -32,7 +30,7 @@ pub mod in_flight;
 pub mod instances;
 mod introduced;
 pub mod last_calls;
-pub mod object_state;
+pub mod object_key;
 pub mod opened;
 pub mod outcome;
 pub mod passed_on;

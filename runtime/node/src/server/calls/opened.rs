@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use shardloom_host::expiry::{self, EXPIRY};
 use shardloom_host::{Setting, StateError, StateView};
+use shardloom_objects::expiry::{self, EXPIRY};
+use shardloom_objects::parts::{Parts, all_nameless, names_of};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::MutexGuard;
 
 use super::shared_rows::SharedRows;
 use crate::server::fabric::Fabric;
 use crate::server::guests;
-use crate::server::large_values::{Parts, all_nameless, names_of};
 use crate::server::state::{ShardState, WorkloadState};
 use crate::server::view::{Edition, View, Workload};
 

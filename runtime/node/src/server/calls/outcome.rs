@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use shardloom_cluster::shards::state::limits::REPLY_KEPT_BYTES_MAX;
 use shardloom_host::{AHEAD_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
+use shardloom_objects::replies::Known;
 use shardloom_protocol::call::{CallReply, Executed, Given, GuestFailure, GuestReply};
 use shardloom_protocol::trailers;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 
-use super::idempotency::Known;
 use crate::server::problem::{Code, Problem};
 
 /// A guest has answered.

@@ -24,7 +24,7 @@ use super::failed_functions::FailedFunctions;
 use super::forward::{LargeCalls, Owner, forward, replies_are_large, sendable};
 use super::in_flight::InFlight;
 use super::instances::Instances;
-use super::object_state;
+use super::object_key;
 use super::opened::Opened;
 use super::outcome::{Answer, to_wire};
 use super::passing::{SINCE as PASSED_ON_SINCE, pass_on};
@@ -178,7 +178,7 @@ impl CallRouter {
                 return Err(Problem::new(Code::Resharding, format!("{} {words}", workload.name)));
             }
             if workload.spec.state_scope == StateScope::Object {
-                object_state::check(&trip.taken.request.key)?;
+                object_key::check(&trip.taken.request.key)?;
             }
             let shard = self.shard(&view, &workload, trip).await?;
             let step = match self.next(&view, shard, trip.travel) {

@@ -4,9 +4,9 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use shardloom_host::key_layout::OUTBOX;
-use shardloom_host::messages::WAITING;
 use shardloom_host::{StateError, StateView};
+use shardloom_objects::key_layout::OUTBOX;
+use shardloom_objects::messages::WAITING;
 
 /// Messages for a workload that wait on a shard to be carried out, at most: as many as a workload gets through in some
 /// seconds.

@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::Earlier;
 use shardloom_host::{StateError, StateView};
+use shardloom_objects::object::{ObjectState, placed};
+use shardloom_objects::replies::Idempotent;
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Position, ShardId};
@@ -30,10 +32,8 @@ use super::attempt::Attempt;
 use super::earlier;
 use super::errand::Errand;
 use super::gate::{Gate, Gated, Wrote};
-use super::idempotency::Idempotent;
 use super::instances::Seen;
 use super::introduced::introduced;
-use super::object_state::{ObjectState, placed};
 use super::opened::{Opened, OpenedStates};
 use super::outcome::{self, Outcome};
 use super::reading::Leave;
@@ -290,7 +290,7 @@ impl ShardTask {
         (seen, opened): (&View, &Opened),
     ) -> Ended {
         let nothing = |outcome, upto| Ended { outcome, wrote: Wrote::Nothing, upto };
-        let (state, namespace) = (&*opened.state, &*opened.namespace);
+        let state = &*opened.state;
         let view = match workload.spec.state_scope {
             StateScope::Shard => Arc::clone(&opened.view),
             StateScope::Object => {
@@ -304,14 +304,14 @@ impl ShardTask {
             Err(_) => Arc::clone(&needs.request),
         };
         // Else the request still names the caller that another node believes in, who may have replies here.
-        let idempotent = Idempotent::of(&request, seen.formats).filter(|_| allowed.is_ok());
+        let idempotent = Idempotent::of(&request, seen.formats.0).filter(|_| allowed.is_ok());
         let idempotent = match needs.errand {
             Errand::Send => idempotent.map(Idempotent::later),
             _ => idempotent,
         };
         if job.attempt == Attempt::Repeated {
             let at = (job.permit.epoch(), workload.version);
-            match earlier::settled(state, job.id, (namespace, idempotent.as_ref()), at) {
+            match earlier::settled(state, job.id, (&*opened.view, idempotent.as_ref()), at) {
                 Ok(None) => {}
                 Ok(Some((outcome, upto))) => return Ended { outcome, wrote: Wrote::Something, upto },
                 // Whoever owns the shard next can tell.
@@ -322,7 +322,7 @@ impl ShardTask {
             return nothing(Outcome::Failed(deleted(&workload.name).at(job.permit.epoch())), state.last());
         }
         if let Some(call) = &idempotent {
-            match call.look_up(state, namespace).map(|known| outcome::known(known, job.permit.epoch())) {
+            match call.look_up(&*opened.view).map(|known| outcome::known(known, job.permit.epoch())) {
                 Ok(None) => {}
                 // Who wrote it may be waiting for its commit still.
                 Ok(Some(outcome)) => return nothing(outcome, state.last()),

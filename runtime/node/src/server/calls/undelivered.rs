@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use shardloom_control::Level;
-use shardloom_host::key_layout::OUTBOX;
-use shardloom_host::messages::{Channel, GIVEN_UP};
+use shardloom_objects::key_layout::OUTBOX;
+use shardloom_objects::messages::{Channel, GIVEN_UP};
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::Notify;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shardloom_host::key_layout::OUTBOX;
-use shardloom_host::messages::{Channel, GIVEN_UP, RETAINED, Sent, decode};
 use shardloom_host::{StateError, StateView};
+use shardloom_objects::key_layout::OUTBOX;
+use shardloom_objects::messages::{Channel, GIVEN_UP, RETAINED, Sent, decode};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::messages::Delivery;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use shardloom_api::messages::{Act, Acted, Change, ListQuery, Message as Shown, Messages};
 use shardloom_host::StateError;
-use shardloom_host::messages::{Arrived, GIVEN_UP, WAITING, decode, of_row, row};
+use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, of_row, row};
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::messages::{MessageAct, MessageFound, MessageTurn, MessagesAsk, MessagesFound};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use shardloom_host::StateError;
-use shardloom_host::messages::{Arrived, GIVEN_UP, WAITING, decode, row};
+use shardloom_host::{StateError, StateView};
+use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, row};
+use shardloom_objects::replies::{Idempotent, Known};
 use shardloom_protocol::messages::{SentAsk, SentFate};
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
 use tokio::time::{Instant, sleep};
 
 use crate::server::backup::committed;
-use crate::server::calls::idempotency::{Idempotent, Known};
 use crate::server::node_server::NodeServer;
 use crate::server::objects::told;
 use crate::server::problem::{Code, Problem};
-use crate::server::state::ShardState;
 
 /// The pause between two looks for somebody who waits: as long as a person does not notice.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
@@ -67,17 +66,17 @@ async fn look(server: &NodeServer, (workload, key, ticket): (&str, &str, u64)) -
 /// It does not serve the shard, or cannot read its state.
 pub async fn own_fate(server: &NodeServer, ask: &SentAsk) -> Result<SentFate, TransferRefusal> {
     let permit = server.fabric.enter(ask.shard).map_err(|_| TransferRefusal::NotServed)?;
-    let state = server.fabric.state(ask.shard, permit.epoch()).ok_or(TransferRefusal::NotServed)?;
-    let fate = read(&*state, ask).map_err(|error| TransferRefusal::Failed(error.to_string()))?;
-    committed(&*state, state.last()).await?;
+    let opened = server.router.opened(ask.shard, &ask.workload).ok_or(TransferRefusal::NotServed)?;
+    let fate = read(&*opened.view, ask).map_err(|error| TransferRefusal::Failed(error.to_string()))?;
+    committed(&*opened.state, opened.state.last()).await?;
     if permit.may_answer() { Ok(fate) } else { Err(TransferRefusal::NotServed) }
 }
 
-fn read(state: &dyn ShardState, ask: &SentAsk) -> Result<SentFate, StateError> {
+fn read(state: &dyn StateView, ask: &SentAsk) -> Result<SentFate, StateError> {
     if let Some(message) = find(state, ask, WAITING)? {
         return Ok(SentFate::Waits(message.trouble));
     }
-    let known = Idempotent::of_message(&ask.key, ask.ticket).look_up(state, &ask.workload)?;
+    let known = Idempotent::of_message(&ask.key, ask.ticket).look_up(state)?;
     if let Known::Replied(_, reply) = known {
         return Ok(SentFate::Done(reply));
     }
@@ -86,10 +85,10 @@ fn read(state: &dyn ShardState, ask: &SentAsk) -> Result<SentFate, StateError> {
 }
 
 /// The message of that ticket, if it is among those of this kind.
-fn find(state: &dyn ShardState, ask: &SentAsk, kind: u8) -> Result<Option<Arrived>, StateError> {
+fn find(state: &dyn StateView, ask: &SentAsk, kind: u8) -> Result<Option<Arrived>, StateError> {
     let (mut start, end) = (row(kind, &ask.key, 0), [&[kind], ask.key.as_bytes(), &[1]].concat());
     loop {
-        let rows = state.scan(&ask.workload, &start, Some(&end), PAGE.0, PAGE.1)?;
+        let rows = state.scan(&start, Some(&end), PAGE.0, PAGE.1)?;
         let Some((last, _)) = rows.last() else { return Ok(None) };
         start = [&last[..], &[0]].concat().into();
         for (_, message) in rows {

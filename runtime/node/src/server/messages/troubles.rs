@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_host::messages::GIVEN_UP;
+use shardloom_objects::messages::GIVEN_UP;
 use shardloom_protocol::messages::MessageTrouble;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_host::StateError;
-use shardloom_host::timers::{DUE, GIVEN_UP, TimerName, due_row};
+use shardloom_objects::timers::{DUE, GIVEN_UP, TimerName, due_row};
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::timers::{TimerAct, TimerTurn};
 use shardloom_sharding::ids::{Epoch, ShardId};

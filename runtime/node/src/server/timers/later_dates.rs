@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 use shardloom_host::StateError;
-use shardloom_host::timers::{DUE, Timer, due_row};
+use shardloom_objects::timers::{DUE, Timer, due_row};
 
 use crate::server::calls::places::Place;
 use crate::server::state::ShardState;

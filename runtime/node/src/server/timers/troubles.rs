@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_host::timers::{GIVEN_UP, due_until};
+use shardloom_objects::timers::{GIVEN_UP, due_until};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_protocol::timers::TimerTrouble;
 use shardloom_sharding::ids::NodeId;

@@ -1,15 +1,14 @@
 //! Writes what a call has changed. Of large values the parts go first, in batches that leave room in the log for others (rule 38).
 
 use shardloom_host::{Limits, StateError, Write};
+use shardloom_objects::parts::{Divided, PART_BYTES, Parts, UNDIVIDED_BYTES_MAX, divide, fit};
+use shardloom_objects::rows::Kind;
 use shardloom_sharding::ids::Position;
 use tokio::time::timeout_at;
 
 use super::submitting::{submit, to_log};
 use super::writing::{Changes, write_undivided};
 use super::{GuestReply, Job, Opened, TaskContext, Wrote};
-use crate::server::large_values::{
-    Divided, PART_BYTES, PARTS_SINCE, Parts, UNDIVIDED_BYTES_MAX, divide, fit,
-};
 use crate::server::state::NotWritten;
 
 /// Parts in one batch. The next one follows when it is committed: so whoever writes something small waits for this much at
@@ -27,7 +26,7 @@ pub(super) async fn write(
     if fit(&changes.writes, UNDIVIDED_BYTES_MAX) && !opened.may_be_divided()? {
         return write_undivided((context, job, opened), changes, reply).await;
     }
-    if context.fabric.view().formats < PARTS_SINCE {
+    if context.fabric.view().formats.0 < Kind::BesideValue.level() {
         let entry_max = Limits::ENTRY_BYTES_MAX as usize;
         if fit(&changes.writes, entry_max) {
             return write_undivided((context, job, opened), changes, reply).await;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shardloom_host::Write;
-use shardloom_host::expiry::{expired_until, of_row};
+use shardloom_objects::expiry::{expired_until, of_row};
+use shardloom_objects::object::prefix;
 use shardloom_protocol::workload::StateScope;
 
 use super::dividing::write;
 use super::timer::done;
 use super::writing::Changes;
 use super::{Job, Opened, ShardTask};
-use crate::server::calls::object_state::prefix;
 use crate::server::state::NotWritten;
 use crate::server::view::Workload;
 

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest, Sha256};
-use shardloom_host::messages::{
+use shardloom_host::{Request, StateError, StateView, Write};
+use shardloom_objects::messages::{
     Arrived, Channel, GIVEN_UP, NEXT, Sent, WAITING, before, decode, encode, of_row, row,
 };
-use shardloom_host::timers::{MESSAGES, Timer, TimerName};
-use shardloom_host::{Request, StateError, StateView, Write};
+use shardloom_objects::replies::Idempotent;
+use shardloom_objects::timers::{MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::messages::{Delivery, MessageAct, MessageTurn};
 use shardloom_sharding::messages::MessageName;
@@ -25,7 +26,6 @@ use super::timer::{Tried, done, how, stored_request};
 use super::writing::{Changes, SharedChange};
 use super::{Ended, Job, Opened, ShardTask, Wrote, outcome, placed, trouble};
 use crate::server::allow::{self, AllowedRun, Identity, Refusal, Way};
-use crate::server::calls::idempotency::Idempotent;
 use crate::server::calls::shared_rows::WAITING_MAX;
 use crate::server::guests;
 use crate::server::problem::{Code, Problem};

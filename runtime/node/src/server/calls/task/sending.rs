@@ -1,7 +1,7 @@
 //! The messages that a call sends: where they go, and their names.
 
 use shardloom_host::Write;
-use shardloom_host::messages::{Channel, Sent, Staged, decode};
+use shardloom_objects::messages::{Channel, Sent, Staged, decode};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::AllRules;

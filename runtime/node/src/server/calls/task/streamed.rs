@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_host::{Broken, CallEnd, CallError, Request, StateView, Streams};
+use shardloom_objects::object::placed;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::oneshot;
@@ -14,7 +15,6 @@ use super::{
     write,
 };
 use crate::server::allow::AllowedRun;
-use crate::server::calls::object_state::placed;
 use crate::server::calls::version_counts::HTTP_ERRORS_FROM;
 use crate::server::guest_lines::GuestLines;
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shardloom_host::timers::{EXPIRING, MESSAGES, Timer, TimerName};
 use shardloom_host::{HttpTarget, Request, StateView, Write};
+use shardloom_objects::expiring::next_alarm;
+use shardloom_objects::timers::{EXPIRING, MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::{Given, GuestFailure, GuestReply};
 use shardloom_protocol::timers::{TimerAct, TimerTurn};
 use shardloom_sharding::protocol::rules::AllRules;
@@ -16,7 +17,6 @@ use super::warm::{Answered, Ran, Warm};
 use super::writing::Changes;
 use super::{Ended, Job, Opened, ShardTask, TaskContext, Wrote, outcome, placed, trouble};
 use crate::server::allow::AllowedRun;
-use crate::server::calls::expiry_rows::next_alarm;
 use crate::server::calls::version_counts::HTTP_ERRORS_FROM;
 use crate::server::problem::{Code, Problem};
 use crate::server::state::NotWritten;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::gauge::Gauge;
-use shardloom_host::messages::Recipients;
-use shardloom_host::timers::Clock;
+use shardloom_host::Clock;
+use shardloom_host::Recipients;
 use shardloom_host::{
     CallEnd, CallError, HandlerInstance, HttpTarget, Place, Reply, Request, Setting, SharedLog, SpanSink,
     StateView, TimeoutKind, Write,

@@ -1,17 +1,14 @@
 //! The changes of a call as the log takes them: with those of the rows that follow from them.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use shardloom_host::key_layout::TIMERS;
-use shardloom_host::timers::index_changes;
 use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::expiring::with_expiry;
+use shardloom_objects::expiry::value_of;
+use shardloom_objects::timers::with_index;
 use shardloom_sharding::ids::ShardId;
 
 use super::sending::{named, receivers};
 use super::submitting::{submit, to_log};
 use super::{GuestReply, Idempotent, Job, Opened, TaskContext, Wrote};
-use crate::server::calls::expiry_rows::with_expiry;
 use crate::server::calls::outcome::to_keep;
 use crate::server::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
 use crate::server::guests;
@@ -45,7 +42,7 @@ pub(super) async fn write_undivided(
 ) -> Result<Wrote, NotWritten> {
     let receivers = receivers(context, &changes.writes).await?;
     if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() {
-        let writes = with_index(&*opened.view, with_expiry(opened, changes.writes)?)?;
+        let writes = indexed(opened, changes.writes)?;
         let kept = (!changes.is_apart).then(|| to_keep(reply.1));
         return submit(context, job, opened, to_log(writes), kept).await;
     }
@@ -78,38 +75,27 @@ async fn write_shared(
     if let Some(change) = change {
         writes.extend(change(&*opened.view, shared)?);
     }
-    let mut changes = to_log(with_index(&*opened.view, with_expiry(opened, writes)?)?);
+    let mut changes = indexed(opened, writes)?;
     let served = shared.uncounted.elapsed();
     if let Some(call) = &idempotent {
         let state_bytes_max = guests::limits(&job.workload.spec.limits).state_bytes;
-        let place = (&*opened.namespace, state_bytes_max);
-        changes.extend(call.changes(&*opened.state, place, (version, reply), served)?);
+        changes.extend(call.changes(&*opened.view, state_bytes_max, (version, reply), served)?);
     }
     if changes.is_empty() {
         return Ok(Wrote::Nothing);
     }
-    submit(context, job, opened, changes, Some(to_keep(reply))).await?;
+    submit(context, job, opened, to_log(changes), Some(to_keep(reply))).await?;
     if idempotent.is_some() {
         shared.uncounted += served;
     }
     Ok(Wrote::Something)
 }
 
-/// A call's changes, each key once, with those of the rows by which timers are found.
-fn with_index(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
-    let is_timer = |key: &Bytes| key.first() == Some(&TIMERS);
-    if !writes.iter().any(|write| is_timer(&write.key)) {
-        return Ok(writes);
+/// A call's changes, with those of the rows by which timers, and values that expire, are found.
+fn indexed(opened: &Opened, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
+    if writes.iter().any(|write| value_of(&write.key).is_some()) {
+        opened.note_expiry()?;
     }
-    let last: BTreeMap<Bytes, Option<Bytes>> =
-        writes.into_iter().map(|Write { key, value }| (key, value)).collect();
-    let mut all = Vec::with_capacity(last.len() + 2);
-    for (key, value) in last {
-        let write = Write { key, value };
-        if is_timer(&write.key) {
-            all.extend(index_changes(&write, view.get(&write.key)?.as_deref())?);
-        }
-        all.push(write);
-    }
-    Ok(all)
+    let writes = if opened.may_expire()? { with_expiry(&*opened.view, writes)? } else { writes };
+    with_index(&*opened.view, writes)
 }

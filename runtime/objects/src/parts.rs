@@ -14,12 +14,11 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use shardloom_control::Level;
-use shardloom_host::expiry::EXPIRY;
-use shardloom_host::{StateError, Write};
 
-/// The level of formats from which on there are any.
-pub const PARTS_SINCE: Level = Level(7);
+use crate::expiry::EXPIRY;
+use crate::rows::Kind;
+use crate::state::{StateError, Write};
+
 /// Bytes of a part: as many as a value has that is not divided.
 pub const PART_BYTES: usize = 48 << 10;
 /// Bytes of keys and values that a call's own batch has at most before values of it are divided. The log takes 1 MiB; the rest
@@ -111,7 +110,7 @@ pub fn names_of(first: &[u8], last: &[u8]) -> (Bytes, Bytes) {
 
 /// Whether a row is the value of a key that a guest has.
 pub fn is_value(key: &[u8]) -> bool {
-    matches!(key.first(), Some(0 | 1 | 0x10))
+    Kind::of(key).is_some_and(Kind::is_value)
 }
 
 fn name_of(key: &[u8]) -> Bytes {

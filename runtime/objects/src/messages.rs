@@ -18,9 +18,7 @@
 //! The *origin* is 0 in a cluster that was never restored, and another number after each restore. Epochs begin anew in
 //! another cluster, and names with them.
 
-use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -28,18 +26,19 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::messages::MessageName;
 
 use crate::key_layout::OUTBOX;
+use crate::rows::Kind;
 use crate::state::StateError;
 
 /// Begins the rows of messages that wait.
-pub const WAITING: u8 = 9;
+pub const WAITING: u8 = Kind::MessageWaiting as u8;
 /// Begins the rows of those that were given up.
-pub const GIVEN_UP: u8 = 10;
+pub const GIVEN_UP: u8 = Kind::MessageGivenUp as u8;
 /// Begins the rows that tell what has arrived.
-const MARKS: u8 = 12;
+const MARKS: u8 = Kind::MessageMark as u8;
 /// Begins the rows of messages that have arrived and are kept for a backup.
-pub const RETAINED: u8 = 14;
+pub const RETAINED: u8 = Kind::MessageRetained as u8;
 /// The row with the next number.
-pub const NEXT: [u8; 1] = [13];
+pub const NEXT: [u8; 1] = [Kind::MessageNumber as u8];
 
 /// The form in which messages are written.
 const VERSION: u8 = 1;
@@ -96,41 +95,6 @@ pub struct Staged<'a> {
     pub workload: &'a str,
     /// Its number within the call.
     pub number: u32,
-}
-
-/// Says whom a workload may send to.
-#[derive(Clone)]
-pub struct Recipients(Arc<Check>);
-
-/// The entry of the control log up to which it is known that a workload of this name may be sent to, or why it may not.
-type Check = dyn Fn(&str) -> Result<u64, String> + Send + Sync;
-
-impl Recipients {
-    /// Those that the function lets through.
-    pub fn new(check: impl Fn(&str) -> Result<u64, String> + Send + Sync + 'static) -> Recipients {
-        Recipients(Arc::new(check))
-    }
-
-    /// The entry of the control log up to which it is known that a message may go there.
-    ///
-    /// # Errors
-    /// It may not, in words for whoever has written the guest.
-    pub fn check(&self, workload: &str) -> Result<u64, String> {
-        (self.0)(workload)
-    }
-}
-
-/// Everybody.
-impl Default for Recipients {
-    fn default() -> Recipients {
-        Recipients::new(|_| Ok(0))
-    }
-}
-
-impl fmt::Debug for Recipients {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Recipients")
-    }
 }
 
 /// A message as its row has it.

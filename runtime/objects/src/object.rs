@@ -10,33 +10,18 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use shardloom_host::expiry::{of_value, value_of};
-use shardloom_host::key_layout::{OUTBOX, TIMERS};
-use shardloom_host::{Scan, StateError, StateView, Write};
 use shardloom_protocol::workload::StateScope;
 
-use crate::server::problem::{Code, Problem};
+use crate::expiry::{of_value, value_of};
+use crate::key_layout::{OUTBOX, TIMERS};
+use crate::rows::Kind;
+use crate::state::{Scan, StateError, StateView, Write};
 
 /// Bytes of an object's key: with the guest's own key, the bucket's name and what is between them, a key of the state has 2 KiB
 /// at most.
 pub const KEY_BYTES_MAX: usize = 512;
 /// Begins the rows of all objects.
-const OBJECTS: u8 = 0x10;
-
-/// Checks that a call's key can be that of an object.
-///
-/// # Errors
-/// `bad-request`, or `too-large`.
-pub fn check(key: &str) -> Result<(), Problem> {
-    if key.len() > KEY_BYTES_MAX {
-        let words = format!("the key has {} bytes, and that of an object at most {KEY_BYTES_MAX}", key.len());
-        return Err(Problem::new(Code::KeyTooLarge, words));
-    }
-    if key.contains('\0') {
-        return Err(Problem::new(Code::BadRequest, "the key of an object has no zero byte"));
-    }
-    Ok(())
-}
+const OBJECTS: u8 = Kind::ObjectValue as u8;
 
 /// What stands before each key of an object's state.
 pub fn prefix(object: &str) -> Bytes {
@@ -170,38 +155,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-
-    /// The state of a workload on one shard.
-    struct Rows(BTreeMap<Vec<u8>, Bytes>);
-
-    impl StateView for Rows {
-        fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-            Ok(self.0.get(key).cloned())
-        }
-
-        fn scan(
-            &self,
-            start: &[u8],
-            end: Option<&[u8]>,
-            rows: usize,
-            bytes: usize,
-        ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-            let inside = |key: &[u8]| key >= start && end.is_none_or(|end| key < end);
-            let (mut found, mut sum) = (Vec::new(), 0);
-            for (key, value) in self.0.iter().filter(|(key, _)| inside(key)).take(rows) {
-                sum += key.len() + value.len();
-                found.push((Bytes::from(key.clone()), value.clone()));
-                if sum >= bytes {
-                    break;
-                }
-            }
-            Ok(found)
-        }
-
-        fn bytes(&self) -> u64 {
-            self.0.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
-        }
-    }
+    use crate::memory::Rows;
 
     fn rows() -> Arc<Rows> {
         let mut rows = BTreeMap::new();
@@ -213,7 +167,7 @@ mod tests {
         }
         rows.insert(b"\0x".to_vec(), Bytes::from_static(b"of the shard"));
         rows.insert(b"\x02record".to_vec(), Bytes::from_static(b"of the server"));
-        Arc::new(Rows(rows))
+        Arc::new(Rows(rows.into_iter().map(|(key, value)| (key.into(), value)).collect()))
     }
 
     #[test]

@@ -13,8 +13,10 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::rows::Kind;
+
 /// Begins both kinds of rows, and others that stand beside values.
-pub const EXPIRY: u8 = 15;
+pub const EXPIRY: u8 = Kind::BesideValue as u8;
 const BY_KEY: u8 = 0;
 const BY_TIME: u8 = 1;
 /// Where all of these rows are: from the first, to before the second.

@@ -14,28 +14,30 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-const PLAIN: u8 = 0;
-const BUCKET: u8 = 1;
+use crate::rows::Kind;
+
+const PLAIN: u8 = Kind::Value as u8;
+const BUCKET: u8 = Kind::BucketValue as u8;
 /// Begins the rows of timers.
-pub const TIMERS: u8 = 6;
+pub const TIMERS: u8 = Kind::Timer as u8;
 /// Begins the rows of messages that were sent.
-pub const OUTBOX: u8 = 11;
+pub const OUTBOX: u8 = Kind::MessageSent as u8;
 
 /// Bytes of a bucket's name: as many as its length byte can tell.
-pub(crate) const BUCKET_NAME_BYTES_MAX: usize = 255;
+pub const BUCKET_NAME_BYTES_MAX: usize = 255;
 
 /// A part of the state that one interface reaches: the bytes that its keys begin with.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Space(Bytes);
+pub struct Space(Bytes);
 
 impl Space {
     /// What `shardloom:shard/store` reaches.
-    pub(crate) fn plain() -> Space {
+    pub fn plain() -> Space {
         Space(Bytes::from_static(&[PLAIN]))
     }
 
     /// A bucket of `wasi:keyvalue`; none where the name is too long.
-    pub(crate) fn bucket(name: &str) -> Option<Space> {
+    pub fn bucket(name: &str) -> Option<Space> {
         let length = u8::try_from(name.len()).ok()?;
         let mut prefix = BytesMut::with_capacity(2 + name.len());
         prefix.put_u8(BUCKET);
@@ -45,7 +47,7 @@ impl Space {
     }
 
     /// The timers of this key, which has no zero byte.
-    pub(crate) fn timers(key: &str) -> Space {
+    pub fn timers(key: &str) -> Space {
         let mut prefix = BytesMut::with_capacity(key.len() + 2);
         prefix.put_u8(TIMERS);
         prefix.put_slice(key.as_bytes());
@@ -54,7 +56,7 @@ impl Space {
     }
 
     /// The messages that the call under way sends to this workload, whose name has at most 255 bytes.
-    pub(crate) fn outbox(workload: &str) -> Space {
+    pub fn outbox(workload: &str) -> Space {
         let mut prefix = BytesMut::with_capacity(workload.len() + 2);
         prefix.put_u8(OUTBOX);
         prefix.put_u8(workload.len() as u8);
@@ -63,7 +65,7 @@ impl Space {
     }
 
     /// The guest's key as the state has it.
-    pub(crate) fn key(&self, key: &[u8]) -> Bytes {
+    pub fn key(&self, key: &[u8]) -> Bytes {
         let mut whole = BytesMut::with_capacity(self.0.len() + key.len());
         whole.put_slice(&self.0);
         whole.put_slice(key);
@@ -71,7 +73,7 @@ impl Space {
     }
 
     /// The first key after this part, of whatever length the keys in it are.
-    pub(crate) fn end(&self) -> Bytes {
+    pub fn end(&self) -> Bytes {
         // The first byte is never 0xff, so there is always a byte to increment.
         let last = self.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
         let mut end = BytesMut::from(&self.0[..=last]);
@@ -80,7 +82,7 @@ impl Space {
     }
 
     /// The state's key as the guest knows it.
-    pub(crate) fn guest_key(&self, key: &Bytes) -> Bytes {
+    pub fn guest_key(&self, key: &Bytes) -> Bytes {
         key.slice(self.0.len()..)
     }
 }

@@ -7,12 +7,10 @@
 //! ```
 //!
 //! A guest reaches the rows of the first kind through `shardloom:shard/timers`. Whoever writes a call's changes adds
-//! those of the others ([`index_changes`]).
+//! those of the others ([`with_index`]).
 
-use std::fmt;
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -20,7 +18,8 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::Schedule;
 
 use crate::key_layout::TIMERS;
-use crate::state::{StateError, Write};
+use crate::rows::Kind;
+use crate::state::{StateError, StateView, Write};
 
 /// Bytes of a timer's name: as many as any name that is made up.
 pub const NAME_BYTES_MAX: usize = 255;
@@ -37,9 +36,9 @@ pub const MESSAGES: &str = "\x01";
 pub const EXPIRING: &str = "\x02";
 
 /// Begins the rows by which they are found when they are due.
-pub const DUE: u8 = 7;
+pub const DUE: u8 = Kind::TimerDue as u8;
 /// Begins the rows of those that somebody should look at.
-pub const GIVEN_UP: u8 = 8;
+pub const GIVEN_UP: u8 = Kind::TimerGivenUp as u8;
 
 /// The form in which timers are written.
 const VERSION: u8 = 1;
@@ -66,38 +65,12 @@ pub struct TimerName<'a> {
     pub name: &'a str,
 }
 
-/// What time it is for timers, in milliseconds since 1970.
-#[derive(Clone)]
-pub struct Clock(Arc<dyn Fn() -> u64 + Send + Sync>);
-
-impl Clock {
-    /// A clock that shows what the function says.
-    pub fn new(now: impl Fn() -> u64 + Send + Sync + 'static) -> Clock {
-        Clock(Arc::new(now))
-    }
-
-    /// What it shows.
-    pub fn now(&self) -> u64 {
-        (self.0)()
-    }
-}
-
-/// The machine's own.
-impl Default for Clock {
-    fn default() -> Clock {
-        Clock::new(|| {
-            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
-        })
-    }
-}
-
-impl fmt::Debug for Clock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Clock({})", self.now())
-    }
-}
-
 impl Timer {
+    /// One of the host's own: its name says what it is for.
+    pub fn of_host(due: u64) -> Timer {
+        Timer { schedule: Schedule::once(due), method: String::new(), body: Bytes::new(), trouble: None }
+    }
+
     /// Whether it fires now, under this name. Messages that nobody has tried yet wait for no date: so no
     /// clock can hold them up.
     pub fn fires(&self, name: &str, now: u64) -> bool {
@@ -130,6 +103,22 @@ impl TimerName<'_> {
     /// The key of the timer's row.
     pub fn row(&self) -> Bytes {
         self.after(&[TIMERS])
+    }
+
+    /// Sets the timer of this name, or removes it.
+    ///
+    /// # Errors
+    /// As [`Timer::encode`].
+    pub fn write(&self, timer: Option<&Timer>) -> Result<Write, StateError> {
+        Ok(Write { key: self.row(), value: timer.map(Timer::encode).transpose()?.map(Bytes::from) })
+    }
+
+    /// Reads the timer of this name.
+    ///
+    /// # Errors
+    /// The state, or the timer, cannot be read.
+    pub fn read(&self, view: &dyn StateView) -> Result<Option<Timer>, StateError> {
+        view.get(&self.row())?.map(|row| Timer::decode(&row)).transpose()
     }
 
     fn after(&self, first: &[u8]) -> Bytes {
@@ -169,11 +158,30 @@ pub fn due_row(row: &[u8]) -> Option<(u64, TimerName<'_>)> {
     Some((u64::from_be_bytes(*time), TimerName::of(rest)?))
 }
 
-/// What the change of a timer's row changes beside it. `before` is what the row was.
+/// A call's changes, each key once, with those of the rows by which timers are found.
 ///
 /// # Errors
-/// One of the two is no timer.
-pub fn index_changes(change: &Write, before: Option<&[u8]>) -> Result<Vec<Write>, StateError> {
+/// The state, or a timer in it, cannot be read.
+pub fn with_index(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
+    let is_timer = |key: &Bytes| key.first() == Some(&TIMERS);
+    if !writes.iter().any(|write| is_timer(&write.key)) {
+        return Ok(writes);
+    }
+    let last: BTreeMap<Bytes, Option<Bytes>> =
+        writes.into_iter().map(|Write { key, value }| (key, value)).collect();
+    let mut all = Vec::with_capacity(last.len() + 2);
+    for (key, value) in last {
+        let write = Write { key, value };
+        if is_timer(&write.key) {
+            all.extend(index_changes(&write, view.get(&write.key)?.as_deref())?);
+        }
+        all.push(write);
+    }
+    Ok(all)
+}
+
+/// What the change of a timer's row changes beside it. `before` is what the row was.
+fn index_changes(change: &Write, before: Option<&[u8]>) -> Result<Vec<Write>, StateError> {
     let Some(name) = TimerName::of_row(&change.key) else { return Ok(Vec::new()) };
     let rows = |timer: Option<&[u8]>| -> Result<[Option<Bytes>; 2], StateError> {
         let Some(timer) = timer.map(Timer::decode).transpose()? else { return Ok([None, None]) };

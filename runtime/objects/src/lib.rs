@@ -1,0 +1,27 @@
+//! What a key keeps beside its guest's values, and what follows from it: timers, messages, values that
+//! expire, parts of large values, and replies.
+//!
+//! This crate is pure. It reads rows through [`StateView`] and returns the changes to be written. It must
+//! never know a task, a clock, a disk or wasmtime, so the simulation runs it as it is.
+//!
+//! In reading order:
+//! - [`state`]: rows as they are read and changed; [`memory`] keeps some without a disk;
+//! - [`rows`]: every kind of row; [`key_layout`] and [`object`]: those that a guest reaches;
+//! - [`timers`], [`messages`], [`expiry`] with [`expiring`], [`parts`], [`replies`]: the bytes of each kind,
+//!   and what changes with it.
+
+#![forbid(unsafe_code)]
+
+pub mod expiring;
+pub mod expiry;
+pub mod key_layout;
+pub mod memory;
+pub mod messages;
+pub mod object;
+pub mod parts;
+pub mod replies;
+pub mod rows;
+pub mod state;
+pub mod timers;
+
+pub use state::{Scan, StateError, StateView, Write};

@@ -1,0 +1,53 @@
+//! A workload's rows in memory: what the simulation and tests run this crate on.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
+
+use bytes::Bytes;
+
+use crate::state::{StateError, StateView, Write};
+
+/// Values by their keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rows(pub BTreeMap<Bytes, Bytes>);
+
+impl Rows {
+    /// Makes the changes of a batch, in order.
+    pub fn apply(&mut self, writes: impl IntoIterator<Item = Write>) {
+        for Write { key, value } in writes {
+            match value {
+                Some(value) => self.0.insert(key, value),
+                None => self.0.remove(&key),
+            };
+        }
+    }
+}
+
+impl StateView for Rows {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        Ok(self.0.get(key).cloned())
+    }
+
+    fn scan(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let from = self.0.range::<[u8], _>((Included(start), Unbounded));
+        let (mut found, mut sum) = (Vec::new(), 0);
+        for (key, value) in from.take_while(|(key, _)| end.is_none_or(|end| &key[..] < end)).take(rows) {
+            sum += key.len() + value.len();
+            found.push((key.clone(), value.clone()));
+            if sum >= bytes {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
+    }
+}
