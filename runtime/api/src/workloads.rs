@@ -111,7 +111,7 @@ pub struct Manifest {
     /// Methods, or paths of a component of wasi:http, that timers and messages of workloads call, and no client.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub host_only: BTreeSet<String>,
-    /// Origins whose pages may read what nodes answer in its place, such as https://shop.example.
+    /// Origins whose pages may read what nodes answer in its place, such as `https://shop.example`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub origins: BTreeSet<Origin>,
