@@ -105,7 +105,7 @@ pub struct Message {
     pub method: String,
     /// What the call brings. Bytes that are no text are written as `\x` and two hexadecimal digits, a backslash as two.
     pub body: String,
-    /// Why it was given up.
+    /// Why it was given up, or its last try has failed.
     pub trouble: Option<String>,
 }
 
@@ -124,7 +124,7 @@ pub struct Change {
 words! {
     /// What somebody does to a message.
     Act {
-        /// It is carried out again, after all others for its key.
+        /// It is carried out again: after all others for its key if it was given up, else in its place.
         Run = "run",
         /// It is removed.
         Drop = "drop",

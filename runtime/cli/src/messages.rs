@@ -36,7 +36,7 @@ pub struct Messages {
     /// Only after this key and this number: those of the last line of the page before.
     #[arg(long, num_args = 2, value_names = ["KEY", "NUMBER"], conflicts_with = "change")]
     after: Vec<String>,
-    /// Have the key's message of this number carried out again, after all others for the key.
+    /// Have the key's message of this number carried out again; after all others for the key, if it was given up.
     #[arg(long, value_name = "NUMBER", requires = "key")]
     run: Option<u64>,
     /// Remove the key's message of this number.

@@ -73,7 +73,7 @@ impl wit::Host for Guest {
             Ok(schedule) => schedule,
             Err(words) => return Ok(Err(TimerError::Invalid(words))),
         };
-        let timer = Timer { schedule, method, body: body.into(), trouble: None };
+        let timer = Timer::new(schedule, method, body.into());
         let (row, space) = (timer.encode()?, Space::timers(&self.key));
         let set = self
             .stage
@@ -112,7 +112,7 @@ impl wit::Host for Guest {
         let page =
             self.stage.within(|transaction| transaction.scan(&space, &start, None, limit as usize))??;
         let timers = page.rows.into_iter().map(|(name, row)| {
-            let Timer { schedule, method, body, trouble: _ } = Timer::decode(&row)?;
+            let Timer { schedule, method, body, .. } = Timer::decode(&row)?;
             let name =
                 String::from_utf8(name.into()).map_err(|_| StateError::new("a timer's name is not text"))?;
             Ok(wit::Timer { name, due_at: schedule.due, every: schedule.every, method, body: body.into() })

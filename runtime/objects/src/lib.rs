@@ -8,13 +8,16 @@
 //! - [`state`]: rows as they are read and changed; [`memory`] keeps some without a disk;
 //! - [`rows`]: every kind of row; [`key_layout`] and [`object`]: those that a guest reaches;
 //! - [`timers`], [`messages`], [`expiry`] with [`expiring`], [`parts`], [`replies`]: the bytes of each kind,
-//!   and what changes with it.
+//!   and what changes with it; [`inbox`]: what becomes of messages that arrive;
+//! - [`turns`]: what runs next on a node, by what its [`looks`] find.
 
 #![forbid(unsafe_code)]
 
 pub mod expiring;
 pub mod expiry;
+pub mod inbox;
 pub mod key_layout;
+pub mod looks;
 pub mod memory;
 pub mod messages;
 pub mod object;
@@ -23,5 +26,6 @@ pub mod replies;
 pub mod rows;
 pub mod state;
 pub mod timers;
+pub mod turns;
 
 pub use state::{Scan, StateError, StateView, Write};

@@ -14,8 +14,8 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use shardloom_sharding::protocol::rules::AllRules;
-use shardloom_sharding::timers::Schedule;
+use shardloom_sharding::protocol::rules::Rules;
+use shardloom_sharding::timers::{Run, Schedule};
 
 use crate::key_layout::TIMERS;
 use crate::rows::Kind;
@@ -54,6 +54,10 @@ pub struct Timer {
     pub body: Bytes,
     /// Why its last run has failed, if it has.
     pub trouble: Option<String>,
+    /// The date of a repeated timer, while it is due at another one: to be tried again, or run by hand. It
+    /// stands behind all else in the row, where older builds pass over it.
+    #[serde(skip)]
+    pub regular: Option<u64>,
 }
 
 /// Whose timer it is, and how it is called.
@@ -66,16 +70,45 @@ pub struct TimerName<'a> {
 }
 
 impl Timer {
+    /// One that has not run yet.
+    pub fn new(schedule: Schedule, method: String, body: Bytes) -> Timer {
+        Timer { schedule, method, body, trouble: None, regular: None }
+    }
+
     /// One of the host's own: its name says what it is for.
     pub fn of_host(due: u64) -> Timer {
-        Timer { schedule: Schedule::once(due), method: String::new(), body: Bytes::new(), trouble: None }
+        Timer::new(Schedule::once(due), String::new(), Bytes::new())
+    }
+
+    /// The same, due now, as somebody has asked by hand. Its later dates stay.
+    #[must_use]
+    pub fn brought_forward(self, now: u64) -> Timer {
+        Timer { schedule: self.schedule.brought_forward(now), regular: self.regular_date(), ..self }
+    }
+
+    /// What it is once a run has ended; none where it is over.
+    pub fn after(self, run: Run, trouble: Option<String>, now: u64) -> Option<Timer> {
+        let mut schedule = self.schedule.after(run, now)?;
+        if schedule.tries > 0 {
+            return Some(Timer { schedule, trouble, regular: self.regular_date(), ..self });
+        }
+        if let Some((regular, every)) = self.regular.zip(schedule.every) {
+            // The first of its dates that is to come.
+            let past = (i128::from(now) - i128::from(regular)).rem_euclid(every.max(1).into());
+            schedule.due = Some(now.saturating_add(every - past as u64));
+        }
+        Some(Timer { schedule, trouble, regular: None, ..self })
+    }
+
+    fn regular_date(&self) -> Option<u64> {
+        self.schedule.every.and(self.regular.or(self.schedule.due))
     }
 
     /// Whether it fires now, under this name. Messages that nobody has tried yet wait for no date: so no
     /// clock can hold them up.
-    pub fn fires(&self, name: &str, now: u64) -> bool {
+    pub fn fires(&self, rules: impl Rules, name: &str, now: u64) -> bool {
         let is_untried = name == MESSAGES && self.schedule.tries == 0 && self.schedule.due.is_some();
-        is_untried || self.schedule.fires(AllRules, now)
+        is_untried || self.schedule.fires(rules, now)
     }
 
     /// The timer as its row has it.
@@ -84,7 +117,9 @@ impl Timer {
     /// Never for a timer: the encoding has no bounds of its own.
     pub fn encode(&self) -> Result<Vec<u8>, StateError> {
         let bytes = postcard::to_extend(self, vec![VERSION]);
-        bytes.map_err(|error| StateError::new(format!("a timer cannot be kept: {error}")))
+        let mut bytes = bytes.map_err(|error| StateError::new(format!("a timer cannot be kept: {error}")))?;
+        bytes.extend(self.regular.into_iter().flat_map(u64::to_be_bytes));
+        Ok(bytes)
     }
 
     /// Reads a row.
@@ -94,8 +129,9 @@ impl Timer {
     pub fn decode(row: &[u8]) -> Result<Timer, StateError> {
         let bytes =
             row.strip_prefix(&[VERSION]).ok_or_else(|| StateError::new("a timer is of a newer build"))?;
-        postcard::from_bytes(bytes)
-            .map_err(|error| StateError::new(format!("a timer cannot be read: {error}")))
+        let (timer, rest) = postcard::take_from_bytes(bytes)
+            .map_err(|error| StateError::new(format!("a timer cannot be read: {error}")))?;
+        Ok(Timer { regular: rest.first_chunk().copied().map(u64::from_be_bytes), ..timer })
     }
 }
 
@@ -146,10 +182,15 @@ impl TimerName<'_> {
 /// The keys of the rows of [`DUE`] up to this time, and it is in them.
 pub fn due_until(time: u64) -> Range<Bytes> {
     let end = match time.checked_add(1) {
-        Some(next) => [&[DUE][..], &next.to_be_bytes()].concat().into(),
+        Some(next) => due_from(next),
         None => Bytes::from_static(&[DUE + 1]),
     };
     Bytes::from_static(&[DUE])..end
+}
+
+/// Where the rows of [`DUE`] begin that have this time, or a later one.
+pub fn due_from(time: u64) -> Bytes {
+    [&[DUE][..], &time.to_be_bytes()].concat().into()
 }
 
 /// The time of a row of [`DUE`], and the timer.
@@ -185,7 +226,7 @@ fn index_changes(change: &Write, before: Option<&[u8]>) -> Result<Vec<Write>, St
     let Some(name) = TimerName::of_row(&change.key) else { return Ok(Vec::new()) };
     let rows = |timer: Option<&[u8]>| -> Result<[Option<Bytes>; 2], StateError> {
         let Some(timer) = timer.map(Timer::decode).transpose()? else { return Ok([None, None]) };
-        let due = timer.schedule.due.map(|due| name.after(&[&[DUE][..], &due.to_be_bytes()].concat()));
+        let due = timer.schedule.due.map(|due| name.after(&due_from(due)));
         Ok([due, (timer.schedule.given_up > 0).then(|| name.after(&[GIVEN_UP]))])
     };
     let (before, now) = (rows(before)?, rows(change.value.as_deref())?);
@@ -201,12 +242,14 @@ fn index_changes(change: &Write, before: Option<&[u8]>) -> Result<Vec<Write>, St
 
 #[cfg(test)]
 mod tests {
+    use shardloom_sharding::protocol::rules::AllRules;
+
     use super::*;
 
     const TEA: TimerName<'_> = TimerName { key: "ada", name: "tea" };
 
     fn timer(schedule: Schedule) -> Timer {
-        Timer { schedule, method: "drink".into(), body: Bytes::from_static(b"hot"), trouble: None }
+        Timer::new(schedule, "drink".into(), Bytes::from_static(b"hot"))
     }
 
     fn set(timer: Option<&Timer>) -> Write {
@@ -244,8 +287,8 @@ mod tests {
     #[test]
     fn messages_wait_for_a_date_only_once_they_have_failed() {
         let [new, failed] = [0, 1].map(|tries| timer(Schedule { tries, ..Schedule::once(1_000) }));
-        assert_eq!([&new, &failed].map(|timer| timer.fires(MESSAGES, 999)), [true, false]);
-        assert!(!new.fires(TEA.name, 999) && new.fires(TEA.name, 1_000));
+        assert_eq!([&new, &failed].map(|timer| timer.fires(AllRules, MESSAGES, 999)), [true, false]);
+        assert!(!new.fires(AllRules, TEA.name, 999) && new.fires(AllRules, TEA.name, 1_000));
     }
 
     #[test]
@@ -253,7 +296,26 @@ mod tests {
         let timer = timer(Schedule { due: Some(300), every: Some(200), tries: 1, given_up: 2 });
         let bytes = timer.encode().unwrap();
         let golden = b"\x01\x01\xac\x02\x01\xc8\x01\x01\x02\x05drink\x03hot\x00";
-        assert_eq!((&bytes[..], Timer::decode(&bytes)), (&golden[..], Ok(timer)));
+        assert_eq!((&bytes[..], Timer::decode(&bytes)), (&golden[..], Ok(timer.clone())));
+        let off_its_date = Timer { regular: Some(258), ..timer.clone() };
+        let bytes = off_its_date.encode().unwrap();
+        assert_eq!(bytes, [&golden[..], b"\0\0\0\0\0\0\x01\x02"].concat());
+        assert_eq!(Timer::decode(&bytes), Ok(off_its_date));
+        assert_eq!(postcard::from_bytes(&bytes[1..]), Ok(timer), "as older builds read it");
         assert!(Timer::decode(b"\x02").is_err() && Timer::decode(b"").is_err());
+    }
+
+    #[test]
+    fn a_repeated_timer_keeps_its_dates_through_failures_and_runs_by_hand() {
+        let due_after = |timer: Timer, runs: &[(Run, u64)]| {
+            let last = runs.iter().fold(timer, |timer, (run, now)| timer.after(*run, None, *now).unwrap());
+            (last.schedule.due, last.regular)
+        };
+        let nightly = timer(Schedule::repeated(0, 10_000));
+        let by_hand = nightly.clone().brought_forward(4_000);
+        assert_eq!(due_after(by_hand.clone(), &[(Run::Done, 4_001)]), (Some(10_000), None));
+        assert_eq!(due_after(by_hand, &[(Run::Failed, 4_001), (Run::Refused, 5_002)]), (Some(10_000), None));
+        let tries = [(Run::Failed, 10_000), (Run::Failed, 11_003), (Run::Done, 13_007)];
+        assert_eq!(due_after(nightly, &tries), (Some(20_000), None));
     }
 }

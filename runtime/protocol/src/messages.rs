@@ -41,7 +41,7 @@ pub struct DeliveryCall {
 /// What is to become of a message that was given up, or waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MessageAct {
-    /// It waits again, behind all others for its key.
+    /// It is tried again: behind all others for its key, if it was given up.
     RunAgain,
     /// It is removed.
     Drop,

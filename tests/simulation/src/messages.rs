@@ -1,12 +1,18 @@
 //! Messages from the objects of one shard to those of another, while the owners of both change and lose what is not
 //! committed, deliveries are lost, late or doubled, and a repair gives up the end of the sender's log. Each must be carried out
-//! once in effect, and in order.
+//! once in effect, and in order. The receiver's rows are those of the product's [`inbox`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use shardloom_sharding::ids::{Epoch, Position};
+use bytes::Bytes;
+use shardloom_objects::inbox;
+use shardloom_objects::memory::Rows;
+use shardloom_objects::messages::{Sent, encode};
+use shardloom_protocol::messages::Delivery;
+use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
+use shardloom_sharding::timers::Run;
 
 use crate::cluster::Violation;
 use crate::random::Random;
@@ -29,6 +35,16 @@ struct Message {
     to: u64,
 }
 
+impl Message {
+    fn row(self) -> Bytes {
+        let [from, to, method] = [self.from, self.to, self.number].map(|number| number.to_string());
+        encode(&Sent { from, to, method, body: Bytes::new(), known: 0 }).expect(OWN_ROWS).into()
+    }
+}
+
+/// Why no row is unreadable.
+const OWN_ROWS: &str = "the simulation has written it";
+
 /// What the sending shard keeps.
 #[derive(Clone, Debug, Default)]
 struct Sender {
@@ -40,12 +56,9 @@ struct Sender {
 /// What the receiving shard keeps.
 #[derive(Clone, Debug, Default)]
 struct Receiver {
-    mark: Option<MessageName>,
-    waiting: Vec<Message>,
+    rows: Rows,
     /// Carried out, or set aside.
     ended: Vec<Message>,
-    /// Those of the objects whose oldest message is to be tried again later.
-    held: BTreeSet<u64>,
 }
 
 /// A shard's states, each by the position of its last entry.
@@ -139,10 +152,12 @@ impl World {
     fn arrive(&mut self, delivery: &[(MessageName, Message)]) {
         let Some((upto, _)) = delivery.last().copied() else { return };
         let mut next = self.receiver.at(self.receiver.last());
-        let new: Vec<_> = delivery.iter().filter(|(name, _)| name.is_new(self.rules, next.mark)).collect();
-        if !new.is_empty() {
-            next.waiting.extend(new.iter().map(|(_, message)| *message));
-            next.mark = next.mark.max(Some(upto));
+        let messages = delivery.iter().map(|(name, message)| (*name, message.row())).collect();
+        let delivery =
+            Delivery { from: "w".into(), from_shard: ShardId(0), origin: 0, to_shard: ShardId(1), messages };
+        let (new, mark) = inbox::delivered(self.rules, &next.rows, &delivery, |_| true).expect(OWN_ROWS);
+        if mark.is_some() {
+            next.rows.apply(inbox::keep(&next.rows, new, 0).expect(OWN_ROWS).writes.into_iter().chain(mark));
             self.receiver.write(next);
         }
         self.answers.push((upto, self.receiver.last()));
@@ -162,36 +177,25 @@ impl World {
     }
 
     /// An object carries out a message, or tries to.
-    fn run(&mut self, object: u64, succeeds: bool, random: &mut Random) {
-        let mut next = self.receiver.at(self.receiver.last());
-        let own: Vec<usize> = (0..next.waiting.len()).filter(|at| next.waiting[*at].to == object).collect();
-        let Some(first) = own.first().copied() else { return };
-        let at = match self.rules.holds(Rule::MessagesInOrder) {
-            true if next.held.contains(&object) => return,
-            true => first,
-            false => *random.pick(&own),
+    fn run(&mut self, object: u64, run: Run) {
+        let (mut next, key) = (self.receiver.at(self.receiver.last()), object.to_string());
+        let Some((number, message)) = inbox::next(self.rules, &next.rows, &key).expect(OWN_ROWS) else {
+            return;
         };
-        if succeeds {
-            let message = next.waiting.remove(at);
-            next.ended.push(message);
-        } else {
-            next.held.insert(object);
+        let changed = inbox::tried(&next.rows, (&key, number, &message), (run, None), 0).expect(OWN_ROWS);
+        if let Some((_, from)) = message.from.filter(|_| changed.waiting < 0) {
+            let [number, from] = [message.method, from].map(|text| text.parse().expect(OWN_ROWS));
+            next.ended.push(Message { number, from, to: object });
         }
-        self.receiver.write(next);
-    }
-
-    fn wake(&mut self) {
-        let mut next = self.receiver.at(self.receiver.last());
-        next.held.clear();
+        next.rows.apply(changed.writes);
         self.receiver.write(next);
     }
 
     /// Without any further fault everything comes to its end.
-    fn settle(&mut self, random: &mut Random) {
+    fn settle(&mut self) {
         self.deliveries.clear();
         self.answers.clear();
         self.under_way = None;
-        self.wake();
         for _ in 0..STEPS {
             while self.sender.committed < self.sender.last() {
                 self.sender.commit();
@@ -200,7 +204,7 @@ impl World {
             for delivery in std::mem::take(&mut self.deliveries) {
                 self.arrive(&delivery);
             }
-            (0..OBJECTS).for_each(|object| self.run(object, true, random));
+            (0..OBJECTS).for_each(|object| self.run(object, Run::Done));
             while self.receiver.committed < self.receiver.last() {
                 self.receiver.commit();
             }
@@ -274,11 +278,10 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
             }
             // The sender has waited for long enough.
             60..64 => world.under_way = None,
-            64..76 => {
-                let (object, succeeds) = (random.range(0, OBJECTS - 1), random.permille(800));
-                world.run(object, succeeds, &mut random);
+            64..79 => {
+                let run = *random.pick(&[Run::Done, Run::Done, Run::Failed, Run::Refused]);
+                world.run(random.range(0, OBJECTS - 1), run);
             }
-            76..79 => world.wake(),
             79..87 => world.sender.commit(),
             87..95 => world.receiver.commit(),
             95..97 => {
@@ -302,6 +305,6 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
             _ => {}
         }
     }
-    world.settle(&mut random);
+    world.settle();
     world.wrong(&given_up).map_or(Ok(()), |words| Err(Violation(words)))
 }

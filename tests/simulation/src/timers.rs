@@ -1,177 +1,278 @@
-//! Timers of one shard, while its owner changes and loses what is not committed, one clock is wrong, and calls set,
-//! replace and cancel them: each must fire once in effect, and never before it is due.
+//! Timers and messages of one shard, on the product's own rows and [`Turns`]. The owner changes and loses what is
+//! not committed; looks, runs and news of writes are late, overtake each other or fail; one clock is wrong, and all
+//! of them step. Each timer must fire once in effect and never early, and when faults end all that is due must run.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use shardloom_objects::memory::Rows;
+use shardloom_objects::messages::Arrived;
+use shardloom_objects::timers::{MESSAGES, Timer, TimerName, due_row, with_index};
+use shardloom_objects::turns::{Command, Event, Place, RETRY_MS, Turns};
+use shardloom_objects::{Write, inbox};
 use shardloom_sharding::cluster_time::agreed;
+use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::timers::{Run, Schedule, in_order};
 
 use crate::cluster::Violation;
 use crate::random::Random;
 use crate::rules::Without;
 
-/// Timers that there are at once, by their names.
-const NAMES: u64 = 3;
+const KEYS: [&str; 4] = ["a", "ab", "b", "c"];
+/// The timers of each key.
+const NAMES: [&str; 3] = ["x", "y", "z"];
+/// Runs at once: fewer than there are keys.
+const RUNS_MAX: usize = 2;
 /// Members of the cluster, each with a clock.
 const MEMBERS: usize = 3;
 /// By how many milliseconds right clocks differ from the true time at most.
 const SKEW_MS: u64 = 5;
 /// By how many the wrong one does.
-const WRONG_MS: u64 = 1_000_000;
-/// Things that happen in a run.
-const STEPS: usize = 400;
+const WRONG_MS: u64 = 3_600_000;
+/// Things that happen in a run before faults end, at most; and things that may follow from one tick after that.
+const STEPS_MAX: u64 = 800;
 
-/// A timer as it stands in the state.
-#[derive(Clone, Copy, Debug)]
-struct Row {
-    /// Counts up with each timer that is set.
-    number: usize,
-    schedule: Schedule,
+/// What is under way on the owner.
+enum Pending {
+    Command(Command),
+    Event(Event),
+    /// News that a timer was written with this date.
+    Written(u64),
 }
 
-/// The shard's state after some batch.
-#[derive(Clone, Debug, Default)]
-struct State {
-    rows: BTreeMap<u64, Row>,
-    /// Timers that were set, and those that are over: they have fired, or somebody has replaced or cancelled them.
-    set: BTreeSet<usize>,
-    over: BTreeSet<usize>,
+struct World {
+    rules: Without,
+    random: Random,
+    place: Place,
+    /// What right clocks show, and what each member's shows more.
+    now: u64,
+    ahead: [i64; MEMBERS],
+    owner: usize,
+    /// By how much the owner's time is ahead.
+    counted: i64,
+    /// The state after each batch that may still be lost; the first one is committed.
+    log: VecDeque<Rows>,
+    turns: Turns,
+    pending: Vec<Pending>,
+    /// Keys whose runs are not answered yet.
+    running: Vec<String>,
+    /// Of a thousand looks and runs, how many fail.
+    failing: u64,
 }
 
-/// A change of a timer's row.
-type Change = (u64, Option<Row>);
+impl World {
+    fn new(rules: Without, seed: u64) -> World {
+        let mut random = Random::new(seed);
+        let mut ahead = [0; MEMBERS].map(|_: i64| random.range(0, 2 * SKEW_MS) as i64 - SKEW_MS as i64);
+        ahead[0] = *random.pick(&[0, WRONG_MS as i64, -(WRONG_MS as i64)]);
+        World {
+            rules,
+            failing: *random.pick(&[0, 50, 300]),
+            random,
+            place: Place { shard: ShardId(0), workload: "w".into() },
+            now: 2 * STEPS_MAX * WRONG_MS,
+            ahead,
+            owner: 0,
+            counted: 0,
+            log: VecDeque::from([Rows::default()]),
+            turns: Turns::new(RUNS_MAX),
+            pending: Vec::new(),
+            running: Vec::new(),
+        }
+    }
 
-impl State {
-    /// The same after a batch. What was there is over, if the change says so.
-    fn after(&self, changes: &[Change]) -> State {
-        let mut next = self.clone();
-        for (name, row) in changes {
-            match row {
-                Some(row) => {
-                    next.set.insert(row.number);
-                    next.rows.insert(*name, *row);
+    fn time(&self) -> u64 {
+        self.now.saturating_add_signed(self.counted)
+    }
+
+    fn rows(&self) -> &Rows {
+        &self.log[self.log.len() - 1]
+    }
+
+    /// The owner hears so many clocks, its own first.
+    fn ask(&mut self, clocks: usize, counted: Option<u64>) -> Result<()> {
+        let shown = |next| self.now.saturating_add_signed(self.ahead[(self.owner + next) % MEMBERS]);
+        let told: Vec<u64> = (0..clocks).map(shown).collect();
+        let time = agreed(self.rules, MEMBERS, &told, counted).context("a majority tells no time")?;
+        self.counted = time as i64 - self.now as i64;
+        ensure!(self.counted.unsigned_abs() <= SKEW_MS, "the owner's time is off by {} ms", self.counted);
+        Ok(())
+    }
+
+    /// Another node owns the shard, with as much as it has of what was not committed.
+    fn pass_on(&mut self) -> Result<()> {
+        self.log.truncate(self.random.range(1, self.log.len() as u64) as usize);
+        (self.turns, self.pending, self.running) = (Turns::new(RUNS_MAX), Vec::new(), Vec::new());
+        self.owner = self.random.range(1, MEMBERS as u64) as usize % MEMBERS;
+        self.ask(MEMBERS, None)?;
+        self.turns.open(&self.place, self.time());
+        Ok(())
+    }
+
+    fn write(&mut self, writes: Vec<Write>) -> Result<()> {
+        let mut rows = self.rows().clone();
+        let writes = with_index(&rows, writes)?;
+        let dates =
+            writes.iter().filter(|write| write.value.is_some()).filter_map(|write| due_row(&write.key));
+        self.pending.extend(dates.map(|(due, _)| Pending::Written(due)));
+        rows.apply(writes);
+        self.log.push_back(rows);
+        Ok(())
+    }
+
+    fn new_timer(&mut self) -> Timer {
+        let schedule = match self.random.range(0, 5) {
+            0 => Schedule::repeated(self.time(), self.random.range(100, 2_000)),
+            1 => Schedule::once(1),
+            2 | 3 => Schedule::once(self.time()),
+            _ => Schedule::once(self.time() + self.random.range(0, 2_000)),
+        };
+        Timer::new(schedule, String::new(), Bytes::new())
+    }
+
+    /// A queued timer has its key's turn.
+    fn fire(&mut self, name: TimerName<'_>) -> Result<()> {
+        let (rules, time) = (self.rules, self.time());
+        let Some(timer) = name.read(self.rows())?.filter(|timer| timer.fires(rules, name.name, time)) else {
+            return Ok(());
+        };
+        let fails = self.random.permille(self.failing);
+        let run = if fails { *self.random.pick(&[Run::Failed, Run::Refused]) } else { Run::Done };
+        if name.name == MESSAGES {
+            let (number, message) =
+                inbox::next(rules, self.rows(), name.key)?.context("a turn without a message")?;
+            return self
+                .write(inbox::tried(self.rows(), (name.key, number, &message), (run, None), time)?.writes);
+        }
+        if let Schedule { due: Some(due), every: None, tries: 0, .. } = timer.schedule {
+            ensure!(due <= self.now + SKEW_MS, "{name:?} fires {} ms early", due - self.now);
+        }
+        let next = timer.after(run, None, time);
+        let again = (run == Run::Done && self.random.permille(300)).then(|| self.new_timer());
+        let by_guest = again.as_ref().map(|again| name.write(Some(again))).transpose()?;
+        self.write(in_order(rules, name.write(next.as_ref())?, by_guest))?;
+        let stands = name.read(self.rows())?;
+        ensure!(again.is_none() || stands == again, "{name:?} was set again, and is lost");
+        let fires_again = stands.is_some_and(|timer| timer.fires(Without(None), name.name, time));
+        ensure!(again.is_some() || !fires_again, "{name:?} fires twice");
+        Ok(())
+    }
+
+    fn step(&mut self, event: Event) -> Result<()> {
+        let key_of = |row: &Bytes| due_row(row).map(|(_, name)| name.key.to_owned()).unwrap_or_default();
+        if let Event::Ran(_, row) | Event::NotRun(_, row) = &event {
+            self.running.retain(|key| *key != key_of(row));
+        }
+        let mut commands = Vec::new();
+        self.turns.step(self.time(), event, &mut commands);
+        for command in commands {
+            if let Command::Run(_, row) = &command {
+                let has_room = self.running.len() < RUNS_MAX && !self.running.contains(&key_of(row));
+                ensure!(has_room, "{row:?} runs beside {:?}", self.running);
+                self.running.push(key_of(row));
+            }
+            self.pending.push(Pending::Command(command));
+        }
+        Ok(())
+    }
+
+    /// Anything that is under way comes one step further. A tick comes only when it was asked for.
+    fn go_on(&mut self) -> Result<bool> {
+        if self.turns.next_date().is_some_and(|date| date <= self.time()) {
+            self.step(Event::Tick)?;
+        }
+        let Some(last) = self.pending.len().checked_sub(1) else { return Ok(false) };
+        let fails = self.random.permille(self.failing);
+        let event = match self.pending.swap_remove(self.random.range(0, last as u64) as usize) {
+            Pending::Written(due) => {
+                self.turns.note(&self.place, due);
+                return Ok(true);
+            }
+            Pending::Event(event) => return self.step(event).map(|()| true),
+            Pending::Command(Command::Look(place, look)) if fails => Event::NotLooked(place, look),
+            Pending::Command(Command::Look(place, look)) => {
+                let page = look.read(self.rows(), self.time())?;
+                Event::Looked(place, look, page)
+            }
+            Pending::Command(Command::Run(place, row)) => {
+                if !fails || self.random.permille(500) {
+                    self.fire(due_row(&row).context("a run of no timer")?.1)?;
                 }
-                None => drop(next.rows.remove(name)),
+                if fails { Event::NotRun(place, row) } else { Event::Ran(place, row) }
+            }
+        };
+        self.pending.push(Pending::Event(event));
+        Ok(true)
+    }
+
+    fn happen(&mut self) -> Result<()> {
+        let name = TimerName { key: self.random.pick::<&str>(&KEYS), name: self.random.pick::<&str>(&NAMES) };
+        match self.random.range(0, 299) {
+            0..24 => {
+                let timer = self.random.permille(800).then(|| self.new_timer());
+                self.write(vec![name.write(timer.as_ref())?])?;
+            }
+            24..36 => {
+                let (method, headers, body) = (String::new(), Vec::new(), Bytes::new());
+                let message = Arrived { from: None, method, headers, body, ticket: None, trouble: None };
+                self.write(
+                    inbox::keep(self.rows(), vec![(name.key.to_owned(), message)], self.time())?.writes,
+                )?;
+            }
+            36..60 => self.now += self.random.range(1, 300),
+            // More is committed.
+            60..70 => drop(self.log.drain(..self.log.len() / 2)),
+            70..73 => self.ask(MEMBERS - 1, Some(self.time()))?,
+            73 => self.now += *self.random.pick(&[2_000, WRONG_MS]),
+            74 => {
+                self.now -= *self.random.pick(&[2_000, WRONG_MS]);
+                self.turns.open(&self.place, self.time());
+            }
+            75 => self.pass_on()?,
+            _ => drop(self.go_on()?),
+        }
+        Ok(())
+    }
+
+    /// Without further faults, nothing that fires is left after the pause of one retry.
+    fn settle(&mut self) -> Result<()> {
+        self.failing = 0;
+        for _ in 0..2 {
+            self.now += RETRY_MS;
+            let mut steps = 0;
+            while self.go_on()? {
+                steps += 1;
+                ensure!(steps < STEPS_MAX, "the owner never comes to rest");
             }
         }
-        next
+        for (_, name) in self.rows().0.keys().filter_map(|row| due_row(row)) {
+            let timer = name.read(self.rows())?.context("a date without its timer")?;
+            ensure!(!timer.fires(Without(None), name.name, self.time()), "{name:?} stands still: {timer:?}");
+        }
+        for key in KEYS {
+            let has_turn = TimerName { key, name: MESSAGES }.read(self.rows())?.is_some();
+            ensure!(
+                has_turn == inbox::next(self.rules, self.rows(), key)?.is_some(),
+                "messages for {key} have no turn"
+            );
+        }
+        Ok(())
     }
 
-    /// A timer that is gone though nobody has ended it.
-    fn lost(&self) -> Option<usize> {
-        let kept: BTreeSet<usize> = self.rows.values().map(|row| row.number).collect();
-        self.set.iter().copied().find(|number| !kept.contains(number) && !self.over.contains(number))
-    }
-}
-
-/// A cluster whose members have wall clocks, one of which may be wrong.
-struct Clocks {
-    now: u64,
-    /// What each shows more than the true time; the true time is far enough from 0.
-    ahead: [i64; MEMBERS],
-}
-
-impl Clocks {
-    fn new(random: &mut Random) -> Clocks {
-        let mut ahead = [0; MEMBERS].map(|_: i64| random.range(0, 2 * SKEW_MS) as i64 - SKEW_MS as i64);
-        let wrong = random.range(0, MEMBERS as u64 - 1) as usize;
-        ahead[wrong] = *random.pick(&[0, WRONG_MS as i64, -(WRONG_MS as i64)]);
-        Clocks { now: 10 * WRONG_MS, ahead }
-    }
-
-    /// By how much the cluster's time differs from the true one, as this member hears it from others.
-    fn ask(&self, rules: Without, me: usize) -> Option<i64> {
-        let others = (0..MEMBERS).filter(|member| *member != me);
-        let told: Vec<u64> = [me]
-            .into_iter()
-            .chain(others)
-            .map(|member| self.now.saturating_add_signed(self.ahead[member]))
-            .collect();
-        Some(agreed(rules, MEMBERS, &told)? as i64 - self.now as i64)
+    fn run(&mut self) -> Result<()> {
+        self.pass_on()?;
+        for step in 0..self.random.range(1, STEPS_MAX) {
+            self.happen().with_context(|| format!("step {step}"))?;
+        }
+        self.settle().context("after the last fault")
     }
 }
 
 /// Runs one seed.
 ///
 /// # Errors
-/// A timer has fired twice or too early, or is lost.
+/// A timer has fired twice or too early, is lost, or stands still.
 pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
-    let mut random = Random::new(seed);
-    let mut clocks = Clocks::new(&mut random);
-    // The state after each batch that may still be lost; the first one is committed.
-    let mut log = VecDeque::from([State::default()]);
-    let (mut queue, mut numbers) = (VecDeque::new(), 0);
-    let (mut owner, mut ahead) = (0, None);
-    for step in 0..STEPS {
-        let violation = |words: String| Err(Violation(format!("step {step}: {words}")));
-        clocks.now += random.range(0, 200);
-        let state = log.back().cloned().unwrap_or_default();
-        let Some(time) = ahead.map(|ahead| clocks.now.saturating_add_signed(ahead)) else {
-            ahead = clocks.ask(rules, owner);
-            continue;
-        };
-        let mut new_row = |random: &mut Random| {
-            numbers += 1;
-            let schedule = match random.range(0, 3) {
-                0 => Schedule::repeated(time, random.range(100, 2_000)),
-                _ => Schedule::once(time + random.range(0, 2_000)),
-            };
-            Row { number: numbers, schedule }
-        };
-        let name = random.range(1, NAMES);
-        match random.range(0, 99) {
-            // A call sets a timer, or cancels it.
-            0..15 => {
-                let row = random.permille(800).then(|| new_row(&mut random));
-                let mut next = state.after(&[(name, row)]);
-                next.over.extend(state.rows.get(&name).map(|row| row.number));
-                log.push_back(next);
-            }
-            // The owner looks for what is due, and may have queued it before.
-            15..40 => {
-                let due =
-                    state.rows.iter().filter(|(_, row)| row.schedule.due.is_some_and(|due| due <= time));
-                queue.extend(due.map(|(name, _)| *name));
-            }
-            // A queued timer has its turn.
-            40..75 => {
-                let Some(name) = queue.pop_front() else { continue };
-                let Some(row) = state.rows.get(&name).copied().filter(|row| row.schedule.fires(rules, time))
-                else {
-                    continue;
-                };
-                let due = row.schedule.due.unwrap_or(u64::MAX);
-                if due > clocks.now + 2 * SKEW_MS {
-                    return violation(format!("timer {} fires {} ms early", row.number, due - clocks.now));
-                }
-                let run = *random.pick(&[Run::Done, Run::Done, Run::Failed, Run::Refused]);
-                let next = row.schedule.after(run, time).map(|schedule| Row { schedule, ..row });
-                // Its guest may set it anew.
-                let again =
-                    (run == Run::Done && random.permille(300)).then(|| (name, Some(new_row(&mut random))));
-                let mut after = state.after(&in_order(rules, (name, next), again));
-                if next.is_none() || again.is_some() {
-                    after.over.insert(row.number);
-                }
-                log.push_back(after);
-            }
-            // More is committed.
-            75..92 => {
-                if log.len() > 1 {
-                    log.pop_front();
-                }
-            }
-            // Another node owns the shard, with as much as it has of what was not committed.
-            _ => {
-                log.truncate(random.range(1, log.len() as u64) as usize);
-                queue.clear();
-                owner = random.range(0, MEMBERS as u64 - 1) as usize;
-                ahead = None;
-            }
-        }
-        if let Some(lost) = log.back().and_then(State::lost) {
-            return violation(format!("timer {lost} is lost"));
-        }
-    }
-    Ok(())
+    World::new(rules, seed).run().map_err(|error| Violation(format!("{error:#}")))
 }

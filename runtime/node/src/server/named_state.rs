@@ -69,7 +69,8 @@ impl ShardState for NamedState {
     }
 
     fn namespaces(&self) -> Vec<String> {
-        self.rows.namespaces()
+        let all = self.rows.namespaces();
+        all.iter().filter_map(|namespace| self.erasures.owner(namespace)).map(str::to_owned).collect()
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch) -> BoxFuture<'a, Result<Position, NotWritten>> {

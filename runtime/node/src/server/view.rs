@@ -268,6 +268,13 @@ impl View {
         (first ^ number).max(1)
     }
 
+    /// Whether a workload's state was deleted after a message was sent to it, whose sender knew the control log
+    /// up to `known`. That index counts in this log only since the last restore; older messages came with that.
+    pub fn is_deleted_since(&self, workload: &str, origin: u64, known: u64) -> bool {
+        let restore = self.restores.ended.filter(|_| origin != self.origin());
+        self.erasures.last(workload) > restore.map_or(known, |(number, _)| number)
+    }
+
     /// Takes over what the control log says of workloads, weights, settings and access.
     pub fn follow(&mut self, state: &ControlState) {
         let secrets = &state.level_8.secrets;

@@ -163,6 +163,9 @@ async fn messages_for_what_is_undeployed_wait_until_it_is_back() {
 async fn messages_that_a_restore_has_brought_are_delivered_once_their_workload_is_there() {
     let world = World::start(1).await;
     let client = world.client(0);
+    // The cluster that the backup was made of: it was emptied after the messages were sent.
+    assert_eq!(deploy(&client, "w", "object", &[]).await, 200);
+    assert_eq!(client.admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await.status, 200);
     let component = client.upload(&guest("posted")).await;
     let begin = json!({ "backup": "11".repeat(32) }).to_string();
     let begun = client.admin("POST", "/v1/admin/restore", begin.as_bytes()).await;
@@ -180,7 +183,8 @@ async fn messages_that_a_restore_has_brought_are_delivered_once_their_workload_i
         Change { key: [&[kind], &row[1..]].concat().into(), value: Some(encode(&sent).unwrap().into()) }
     };
     let changes = vec![row(1, RETAINED), row(2, OUTBOX), row(3, OUTBOX)];
-    let batch = WriteBatch { request: 0, workload: "w".to_owned(), changes, reply: None, idempotency: None };
+    let workload = world.view(0).erasures.namespace("w").into_owned();
+    let batch = WriteBatch { request: 0, workload, changes, reply: None, idempotency: None };
     world.state(shard_of_str("a", SHARDS)).write(&batch).await.unwrap();
     let manifest = json!({ "component": component, "state_scope": "object" }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.as_bytes()).await.status, 200);
@@ -308,4 +312,25 @@ async fn messages_go_with_their_shards_and_stand_still_while_the_workload_is_pau
     assert_eq!(client.admin("POST", "/v1/workloads/w/resume", b"").await.status, 200);
     let lines: String = (1..=30).map(|line| format!("{line}\n")).collect();
     answers(&client, ("w", &keys[0]), "notes", &lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_current_version_refuses_beside_a_canary_is_carried_out_once_that_is_promoted() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    for (component, canary) in [("counter", Value::Null), ("posted", json!("50%"))] {
+        let manifest = json!({ "component": client.upload(&guest(component)).await, "canary": canary });
+        assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
+    }
+    let workload = world.view(0).workloads["w"].clone();
+    let key_on = |version| {
+        let mut keys = (0..).map(|number| format!("k{number}"));
+        keys.find(|key| workload.on(shard_of_str(key, SHARDS)).version == version).unwrap()
+    };
+    call(&client, &key_on(2), "send", &format!("- {} note new", key_on(1))).await;
+    until("it has arrived, and was tried", || world.state(shard_of_str(&key_on(1), SHARDS)).writes() >= 2)
+        .await;
+    assert!(listed(&client, "").await[0]["trouble"].is_string());
+    assert_eq!(client.admin("POST", "/v1/workloads/w/promote", b"{}").await.status, 200);
+    answers(&client, ("w", &key_on(1)), "notes", "new\n").await;
 }

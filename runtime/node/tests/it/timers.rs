@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use shardloom::server::state::ShardState;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DUE, GIVEN_UP};
+use shardloom_protocol::grant::Grant;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;
@@ -14,7 +15,7 @@ use crate::client::{Client, key_of};
 use crate::guests::guest;
 use crate::views::commit;
 use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::world::{SHARDS, World, node_id};
 
 async fn deploy(client: &Client, scope: &str) {
     let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": scope });
@@ -285,4 +286,63 @@ async fn what_was_put_off_by_a_clock_that_was_ahead_goes_on_once_it_is_set_right
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     panic!("{} runs of one since, and {tries} tries of the other", runs - before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timer_that_waits_behind_a_call_does_not_run_once_its_workload_is_paused() {
+    let world = World::start(1).await;
+    let (client, state) = (world.client(0), world.state(shard_of_str("a", SHARDS)));
+    deploy(&client, "object").await;
+    let pause = || world.change(|view| assert!(view.paused.insert("w".to_owned())));
+    pause();
+    call(&client, "a", "set", "later @1 add 10").await;
+    let go_on = state.delay_next_write();
+    tokio::join!(call(&client, "a", "add", "1"), async {
+        until("the call is about to write", || state.is_delaying()).await;
+        world.change(|view| view.paused.clear());
+        until("the timer waits for it", || world.server(0).metrics.queue_depth.get() == 1).await;
+        pause();
+        let _ = go_on.send(());
+    });
+    assert_eq!(call(&client, "a", "get", "").await, "1");
+    world.change(|view| view.paused.clear());
+    total(&client, "a", "11").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_owner_finds_the_timers_of_a_name_whose_state_was_deleted_once() {
+    let world = World::start(2).await;
+    let (client, key) = (world.client(0), key_of(&world, 0));
+    deploy(&client, "object").await;
+    assert_eq!(client.admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await.status, 200);
+    deploy(&client, "object").await;
+    world.change(|view| assert!(view.full.insert(node_id(0))));
+    call(&client, &key, "set", "later @1 add 1").await;
+    world.change(|view| commit(view, 1, [shard_of_str(&key, SHARDS)]));
+    total(&client, &key, "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timer_that_may_send_requests_waits_for_the_commit_of_the_call_that_has_set_it() {
+    let world = World::start(1).await;
+    let (client, state) = (world.client(0), world.state(shard_of_str("a", SHARDS)));
+    deploy(&client, "object").await;
+    world.change(|view| {
+        let workload = Arc::make_mut(view.workloads.get_mut("w").unwrap());
+        workload.spec.grants.extend(["http:mail.example".parse::<Grant>().unwrap()]);
+    });
+    state.hold();
+    tokio::join!(call(&client, "a", "set", "mail +0 add 1"), async {
+        until("the timer has its turn", || {
+            world.server(0).metrics.to_text().contains("timer_lateness_seconds_count 1")
+        })
+        .await;
+        // Time for it to run, if it does: calls on another shard.
+        for _ in 0..20 {
+            call(&client, "x", "add", "1").await;
+        }
+        assert_eq!(state.writes(), 1);
+        state.commit();
+    });
+    total(&client, "a", "1").await;
 }

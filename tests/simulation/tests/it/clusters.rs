@@ -75,8 +75,8 @@ fn calls_of_tasks_that_come_and_go_count_once_each() {
 }
 
 #[test]
-fn timers_fire_once_and_not_too_early() {
-    for seed in 1..=2000 {
+fn timers_fire_once_and_not_too_early_and_none_stands_still() {
+    for seed in 1..=10_000 {
         let outcome = timers::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }

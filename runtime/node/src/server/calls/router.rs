@@ -114,7 +114,7 @@ impl CallRouter {
             failed_functions: FailedFunctions::default(),
             version_counts: Arc::default(),
             records: Arc::default(),
-            agenda: Arc::default(),
+            agenda: Arc::new(Agenda::new(count(limits.busy_objects_max))),
             time: Arc::default(),
             undelivered: Arc::default(),
             bounds: Arc::default(),
@@ -320,12 +320,6 @@ impl CallRouter {
         let view = self.fabric.view();
         let Ok(permit) = self.fabric.enter(shard) else { return Step::AgainLater };
         dispatch(self.slots(&view), view.this_node, shard, permit, workload, taken, Attempt::First).await
-    }
-
-    /// How many timers of a workload may fire at once: half of what may run of it, so that after an outage they do not keep
-    /// its callers out.
-    pub fn timers_at_once(&self) -> usize {
-        (self.busy_objects_max / 2).max(1)
     }
 
     fn next(&self, view: &View, shard: ShardId, travel: Travel) -> Next {

@@ -4,7 +4,8 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use shardloom_host::{StateError, StateView};
+use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::inbox::Changed;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::WAITING;
 
@@ -39,7 +40,17 @@ impl SharedRows {
         counted(&mut self.waiting, view, WAITING)
     }
 
-    /// The same of those that wait to be delivered.
+    /// Counts a change of them that is about to be written, and gives its rows.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn count(&mut self, view: &dyn StateView, changed: Changed) -> Result<Vec<Write>, StateError> {
+        let waiting = self.waiting(view)?;
+        *waiting = waiting.saturating_add_signed(changed.waiting);
+        Ok(changed.writes)
+    }
+
+    /// As [`SharedRows::waiting`], of those that wait to be delivered.
     ///
     /// # Errors
     /// The state cannot be read.

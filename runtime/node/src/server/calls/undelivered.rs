@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use shardloom_control::Level;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{Channel, GIVEN_UP};
+use shardloom_objects::turns::Place;
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::Notify;
 
-use super::places::{Place, Places};
+use super::places::Places;
 
 /// What the level of formats must be: below it there are no messages.
 pub const MESSAGES_SINCE: Level = Level(7);

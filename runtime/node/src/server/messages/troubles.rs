@@ -13,12 +13,11 @@ use tokio::time::Instant;
 use crate::server::calls::undelivered::MESSAGES_SINCE;
 use crate::server::fabric::Class;
 use crate::server::node_server::NodeServer;
+use crate::server::timers::troubles::count_rows;
 use crate::server::view::View;
 
 /// How long a node may take to tell; `status` does without it then.
 const ANSWER_WAIT_MAX: Duration = Duration::from_millis(500);
-/// Messages that are counted at one place at most: beyond that, how many there are tells nobody more.
-const COUNTED_MAX: usize = 1_000;
 
 /// What all live nodes tell, in sentences.
 pub async fn survey(server: &NodeServer, view: &View) -> Vec<String> {
@@ -64,19 +63,7 @@ async fn ask(server: &NodeServer, view: &View, node: NodeId) -> Vec<MessageTroub
 /// What this node sees on the shards that it serves.
 pub async fn own(server: &NodeServer) -> Vec<MessageTrouble> {
     let view = server.fabric.view();
-    let mut given_up: BTreeMap<String, u64> = BTreeMap::new();
-    server.router.undelivered.given_up.confirmed(|place| {
-        let served = server.fabric.served(place.shard);
-        let state = served.and_then(|epoch| server.fabric.state(place.shard, epoch));
-        let rows = state.and_then(|state| {
-            state.scan(&place.workload, &[GIVEN_UP], Some(&[GIVEN_UP + 1]), COUNTED_MAX, usize::MAX).ok()
-        });
-        let count = rows.map_or(0, |rows| rows.len() as u64);
-        if count > 0 && view.workloads.contains_key(&*place.workload) {
-            *given_up.entry(place.workload.to_string()).or_default() += count;
-        }
-        count > 0
-    });
+    let given_up = count_rows(server, &server.router.undelivered.given_up, GIVEN_UP);
     let missing = server.router.undelivered.missing();
     let missing = missing.into_iter().filter(|workload| !view.workloads.contains_key(workload));
     let missing = missing.map(|workload| MessageTrouble { workload, given_up: 0, is_missing: true });

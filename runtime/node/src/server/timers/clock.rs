@@ -30,7 +30,7 @@ pub async fn follow(server: &NodeServer) {
             continue;
         }
         let ahead = server.clocks.ask_all(&*server.fabric, &view).await;
-        let time = time(&view, &ahead, now_unix_ms());
+        let time = time(&view, &ahead, now_unix_ms(), server.router.time.now());
         if let Some(time) = time {
             server.router.time.set(time);
         }
@@ -39,10 +39,10 @@ pub async fn follow(server: &NodeServer) {
 }
 
 /// The cluster's time, by what the clocks of those members show that vote.
-fn time(view: &View, ahead: &[(NodeId, i64)], own: u64) -> Option<u64> {
+fn time(view: &View, ahead: &[(NodeId, i64)], own: u64, counted: Option<u64>) -> Option<u64> {
     let votes = |node: &NodeId| view.members.get(node).is_some_and(|member| member.role != NodeRole::Learner);
     let voters = view.members.keys().filter(|node| votes(node)).count();
     let told = [(view.this_node, 0)].into_iter().chain(ahead.iter().copied());
     let clocks = told.filter(|(node, _)| votes(node)).map(|(_, ahead)| own.saturating_add_signed(ahead));
-    agreed(AllRules, voters, &clocks.collect::<Vec<u64>>())
+    agreed(AllRules, voters, &clocks.collect::<Vec<u64>>(), counted)
 }

@@ -114,7 +114,7 @@ fn first(state: &dyn ShardState, ask: &TimersAsk) -> Result<Vec<TimerFound>, Sta
             };
             let value = if ask.given_up { state.get(&ask.workload, &name.row())? } else { Some(value) };
             let Some(value) = value else { continue };
-            let Timer { schedule, method, body, trouble } = Timer::decode(&value)?;
+            let Timer { schedule, method, body, trouble, .. } = Timer::decode(&value)?;
             let (key, name) = (name.key.to_owned(), name.name.to_owned());
             let timer = TimerFound { key, name, schedule, method, body, trouble };
             bytes += timer.bytes();

@@ -1,11 +1,10 @@
 //! Timers on this node: [`firing`] has them fire, as the [`agenda`](super::calls::agenda) says, [`listing`]
 //! tells people what there is and changes it, [`troubles`] says what needs somebody's attention, [`clock`]
-//! what time it is, and `later_dates` finds what a wrong clock has put off.
+//! what time it is.
 //!
 //! What a timer's call does is in [`calls`](super::calls): its turn is that of its key.
 
 pub mod clock;
 pub mod firing;
-mod later_dates;
 pub mod listing;
 pub mod troubles;

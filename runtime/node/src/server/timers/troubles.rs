@@ -10,6 +10,7 @@ use shardloom_protocol::timers::TimerTrouble;
 use shardloom_sharding::ids::NodeId;
 use tokio::time::Instant;
 
+use crate::server::calls::places::Places;
 use crate::server::cluster_time::TIMERS_SINCE;
 use crate::server::fabric::Class;
 use crate::server::node_server::NodeServer;
@@ -17,7 +18,7 @@ use crate::server::view::View;
 
 /// How long a node may take to tell; `status` does without it then.
 const ANSWER_WAIT_MAX: Duration = Duration::from_millis(500);
-/// Timers that are counted at one place at most: beyond that, how many there are tells nobody more.
+/// Rows that are counted at one place at most: beyond that, how many there are tells nobody more.
 const COUNTED_MAX: usize = 1_000;
 
 /// What all live nodes tell, in sentences.
@@ -63,16 +64,9 @@ pub async fn own(server: &NodeServer) -> Vec<TimerTrouble> {
         let none = TimerTrouble { workload: workload.to_owned(), given_up: 0, stands_still: false };
         change(troubles.entry(workload.to_owned()).or_insert(none));
     };
-    server.router.agenda.given_up.confirmed(|place| {
-        let rows = state(place.shard).and_then(|state| {
-            state.scan(&place.workload, &[GIVEN_UP], Some(&[GIVEN_UP + 1]), COUNTED_MAX, usize::MAX).ok()
-        });
-        let count = rows.map_or(0, |rows| rows.len() as u64);
-        if count > 0 && view.workloads.contains_key(&*place.workload) {
-            of(&place.workload, &|trouble| trouble.given_up += count);
-        }
-        count > 0
-    });
+    for (workload, count) in count_rows(server, &server.router.agenda.given_up, GIVEN_UP) {
+        of(&workload, &|trouble| trouble.given_up = count);
+    }
     let until = due_until(server.router.time.now().unwrap_or(0));
     for workload in view.paused.iter().filter(|workload| view.workloads.contains_key(*workload)) {
         for shard in view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node)) {
@@ -87,6 +81,17 @@ pub async fn own(server: &NodeServer) -> Vec<TimerTrouble> {
         }
     }
     troubles.into_values().collect()
+}
+
+/// How many rows of a kind each deployed workload has at these places, as far as they are served.
+pub fn count_rows(server: &NodeServer, places: &Places, kind: u8) -> BTreeMap<String, u64> {
+    let mut counts = places.count(|place| {
+        let state = server.fabric.state(place.shard, server.fabric.served(place.shard)?)?;
+        Some(state.scan(&place.workload, &[kind], Some(&[kind + 1]), COUNTED_MAX, usize::MAX).ok()?.len())
+    });
+    let view = server.fabric.view();
+    counts.retain(|workload, _| view.workloads.contains_key(workload));
+    counts
 }
 
 fn words(workload: &str, given_up: u64, stands_still: bool) -> Vec<String> {

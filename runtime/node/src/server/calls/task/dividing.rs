@@ -79,8 +79,8 @@ pub(super) async fn remove(context: &TaskContext, job: &Job, opened: &Opened, pa
     }
 }
 
-/// Waits until that much of the log is committed. Who gives up has written no value yet.
-async fn committed(job: &Job, opened: &Opened, upto: Position) -> Result<(), NotWritten> {
+/// Waits until that much of the log is committed.
+pub(super) async fn committed(job: &Job, opened: &Opened, upto: Position) -> Result<(), NotWritten> {
     let mut committed = opened.state.committed();
     let committed = committed.wait_for(|committed| *committed >= upto);
     match timeout_at(job.deadline.into(), committed).await {

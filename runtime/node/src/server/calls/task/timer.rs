@@ -8,11 +8,12 @@ use shardloom_host::{HttpTarget, Request, StateView, Write};
 use shardloom_objects::expiring::next_alarm;
 use shardloom_objects::timers::{EXPIRING, MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::{Given, GuestFailure, GuestReply};
+use shardloom_protocol::grant::Grant;
 use shardloom_protocol::timers::{TimerAct, TimerTurn};
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{Run, in_order};
 
-use super::dividing::write;
+use super::dividing::{committed, write};
 use super::warm::{Answered, Ran, Warm};
 use super::writing::Changes;
 use super::{Ended, Job, Opened, ShardTask, TaskContext, Wrote, outcome, placed, trouble};
@@ -43,9 +44,11 @@ impl ShardTask {
         let answered =
             |answer| outcome::Outcome::Ran { epoch: at.0, version: at.1, given: Given::Now, answer };
         let nothing = |answer| Ended { outcome: answered(answer), wrote: Wrote::Nothing, upto };
+        if turn.act == TimerAct::Fire && self.context.fabric.view().paused.contains(&workload.name) {
+            return Ended { outcome: outcome::Outcome::NotRun, wrote: Wrote::Nothing, upto };
+        }
         let name = TimerName { key, name: &turn.name };
-        let row = opened.view.get(&name.row());
-        let timer = match row.and_then(|row| row.map(|row| Timer::decode(&row)).transpose()) {
+        let timer = match name.read(&*opened.view) {
             Ok(timer) => timer,
             Err(error) => return Ended { outcome: trouble(error, job), wrote: Wrote::Nothing, upto },
         };
@@ -60,10 +63,10 @@ impl ShardTask {
                 let problem = Problem::new(Code::Overloaded, words).at(at.0);
                 return Ended { outcome: outcome::Outcome::Failed(problem), wrote: Wrote::Nothing, upto };
             }
-            (TimerAct::Fire, Some(now)) if timer.fires(name.name, now) => {
+            (TimerAct::Fire, Some(now)) if timer.fires(AllRules, name.name, now) => {
                 let (call, due) = ((job, workload, opened), (name, timer, now));
                 return match name.name {
-                    MESSAGES => self.next_message(call, due, view).await,
+                    MESSAGES => self.next_message(call, (key, now), view).await,
                     EXPIRING => {
                         // What had expired is gone: that comes before each call.
                         let writes = match next_alarm(&*opened.view, name.key) {
@@ -80,9 +83,7 @@ impl ShardTask {
                 };
             }
             (TimerAct::Fire, _) => return nothing(Ok(done())),
-            (TimerAct::RunNow, Some(now)) => {
-                Some(Timer { schedule: timer.schedule.brought_forward(now), ..timer })
-            }
+            (TimerAct::RunNow, Some(now)) => Some(timer.brought_forward(now)),
         };
         let written = change(&self.context, (job, opened), name, next.as_ref(), Vec::new()).await;
         let written = self.unless_deleted(job, written);
@@ -102,15 +103,12 @@ impl ShardTask {
         let from = Some(format!("timer {}", name.name));
         let request = stored_request(workload, name.key, (&timer.method, &timer.body), from);
         let Tried { warm, answer, writes } = self.try_stored((job, workload, opened), request, view).await;
-        let Some((run, why)) = how(&answer) else {
+        let Some((run, why)) = self.how(workload, &answer) else {
             return self.ended(workload, Ok(Wrote::Nothing), answer, at, opened.state.last());
         };
         // Else the guest remembers what is not written.
         let mut is_kept = run == Run::Done || writes.is_empty();
-        let next = |run, trouble| {
-            let schedule = timer.schedule.after(run, self.context.time.now().unwrap_or(now))?;
-            Some(Timer { schedule, trouble, ..timer.clone() })
-        };
+        let next = |run, trouble| timer.clone().after(run, trouble, self.context.time.now().unwrap_or(now));
         let kept =
             if run == Run::Done { placed(workload.spec.state_scope, name.key, writes) } else { Vec::new() };
         let mut written = change(&self.context, (job, opened), name, next(run, why).as_ref(), kept).await;
@@ -127,6 +125,20 @@ impl ShardTask {
         self.ended(workload, written, answer, at, opened.state.last())
     }
 
+    /// As [`how`]. While two versions are in use a refusal counts as a failure: the other one may have
+    /// stored the call, and may run here by the next try.
+    pub(super) fn how(&self, workload: &Workload, answer: &Answered) -> Option<(Run, Option<String>)> {
+        let is_alone = || {
+            let view = self.context.fabric.view();
+            let now = view.workloads.get(&workload.name);
+            now.is_none_or(|now| now.canary.is_none() && now.version == workload.version)
+        };
+        match how(answer)? {
+            (Run::Refused, why) if answer.is_ok() && !is_alone() => Some((Run::Failed, why)),
+            ended => Some(ended),
+        }
+    }
+
     /// Has the guest carry out a call that the state holds.
     pub(super) async fn try_stored(
         &mut self,
@@ -134,6 +146,12 @@ impl ShardTask {
         request: Request,
         view: Arc<dyn StateView>,
     ) -> Tried {
+        // A request to another host cannot be taken back, and the call that has stored this one still may be.
+        let sends_requests = workload.spec.grants.iter().any(|grant| matches!(grant, Grant::Http { .. }));
+        if sends_requests && let Err(error) = committed(job, opened, opened.state.last()).await {
+            let problem = Problem::new(Code::Overloaded, error.to_string());
+            return Tried { warm: None, answer: Err(problem), writes: Vec::new() };
+        }
         opened.count_near_quota(workload).await;
         match self.warm_up(workload, opened).await {
             Ok(warm) => {
@@ -164,9 +182,7 @@ async fn change(
     next: Option<&Timer>,
     writes: Vec<Write>,
 ) -> Result<Wrote, NotWritten> {
-    let value = next.map(|timer| timer.encode().map(Bytes::from)).transpose();
-    let value = value.map_err(|error| NotWritten::State(error.to_string()))?;
-    let writes = in_order(AllRules, Write { key: name.row(), value }, writes);
+    let writes = in_order(AllRules, name.write(next)?, writes);
     let changes = Changes { writes, is_stored: true, ..Changes::default() };
     // Nobody waits for the reply.
     write(context, job, opened, changes, (0, &done())).await
@@ -202,7 +218,7 @@ pub(super) fn stored_request(
 
 /// How a run has ended, and why it has failed if it has; none where that is this node's own trouble, so that it counts for
 /// nothing.
-pub(super) fn how(answer: &Answered) -> Option<(Run, Option<String>)> {
+fn how(answer: &Answered) -> Option<(Run, Option<String>)> {
     match answer {
         Ok(Ok(reply)) if reply.status < REFUSED_FROM => Some((Run::Done, None)),
         Ok(Ok(reply)) => {
