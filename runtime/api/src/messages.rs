@@ -37,6 +37,16 @@ pub const CHANGE: Endpoint<(), Change, Acted> = Endpoint::new(
     (Admin, Workload),
     "Have a message that was given up carried out again, or remove one",
 );
+/// The same for several.
+pub const CHANGE_MANY: Endpoint<(), ManyMessages, MessagesChanged> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/messages/many",
+    (Admin, Workload),
+    "Have several messages carried out again, or remove them, in the order given",
+);
+
+/// Messages that one request changes at most: each waits for its key's turn, and for a commit.
+pub const CHANGES_MAX: usize = 100;
 
 /// A message was sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -112,6 +122,7 @@ pub struct Message {
 /// What is to become of a message.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(inline)]
 pub struct Change {
     /// The key that it is for.
     pub key: String,
@@ -119,6 +130,22 @@ pub struct Change {
     pub number: u64,
     /// What becomes of it.
     pub act: Act,
+}
+
+/// What is to become of several.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ManyMessages {
+    /// 100 at most. Messages that are gone are passed over, so the request may be sent again.
+    pub changes: Vec<Change>,
+}
+
+/// What has come of it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MessagesChanged {
+    /// How many of the messages were there.
+    pub changed: usize,
 }
 
 words! {

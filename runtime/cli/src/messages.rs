@@ -1,16 +1,22 @@
 //! `shardloom messages`: what keys have been sent and have not carried out.
 
+use anyhow::ensure;
 use clap::{ArgGroup, Args};
-use shardloom_api::messages::{Act, CHANGE, Change, LIST, ListQuery, Message};
+use serde_json::json;
+use shardloom_api::messages::{
+    Act, CHANGE, CHANGE_MANY, CHANGES_MAX, Change, LIST, ListQuery, ManyMessages, Message,
+};
 
 use super::Global;
-use super::client::SLOW;
+use super::client::{Client, SLOW};
+use super::question::{self, Reader};
 use super::table::{Align, Table};
 
-/// List the messages for a workload, or have one carried out again, or remove it.
+/// List the messages for a workload, or have some carried out again, or remove them.
 #[derive(Args)]
 #[command(
     group = ArgGroup::new("change").args(["run", "drop"]),
+    group = ArgGroup::new("all").args(["run_all", "drop_all"]).conflicts_with_all(["change", "after", "limit"]),
     after_help = "A message that was refused, or has failed ten times, is given up. Those behind it are carried out, and it is kept until somebody
 says what is to become of it.
 
@@ -19,6 +25,7 @@ Examples:
   shardloom messages billing --given-up
   shardloom messages billing ada --run 17
   shardloom messages billing ada --drop 17
+  shardloom messages billing --run-all
 
 A change is made between two calls of the key, and is in `shardloom audit`."
 )]
@@ -42,10 +49,22 @@ pub struct Messages {
     /// Remove the key's message of this number.
     #[arg(long, value_name = "NUMBER", requires = "key")]
     drop: Option<u64>,
+    /// Have all that were given up carried out again, in their order; with a key, those for it.
+    #[arg(long)]
+    run_all: bool,
+    /// Remove all that were given up; with a key, those for it.
+    #[arg(long)]
+    drop_all: bool,
+    /// Do not ask before they are removed.
+    #[arg(long)]
+    yes: bool,
 }
 
 impl Messages {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if self.run_all || self.drop_all {
+            return self.change_all(global);
+        }
         let change = match (self.run, self.drop) {
             (Some(number), _) => Some((number, Act::Run, "is carried out again")),
             (_, Some(number)) => Some((number, Act::Drop, "is removed")),
@@ -84,6 +103,45 @@ impl Messages {
             }
             text
         })
+    }
+
+    fn change_all(&self, global: &Global) -> anyhow::Result<()> {
+        let (act, done) = if self.run_all { (Act::Run, "carried out again") } else { (Act::Drop, "removed") };
+        let (client, workload) = (global.client()?, &self.workload);
+        // All are listed first: one that is refused again comes back under another number.
+        let all = self.all_given_up(&client, act)?;
+        if self.drop_all && !all.is_empty() && Reader::of(self.yes) == Reader::Person {
+            question::go_on(&format!("{} message(s) for {workload} will never be carried out.", all.len()))?;
+        }
+        let mut changed = 0;
+        for changes in all.chunks(CHANGES_MAX) {
+            let many = ManyMessages { changes: changes.to_vec() };
+            changed += client.ask(&CHANGE_MANY, workload, &(), &many, SLOW)?.value.changed;
+        }
+        global.output().print(&json!({ "changed": changed }), || {
+            format!("{changed} message(s) for {workload} that were given up are {done}\n")
+        })
+    }
+
+    fn all_given_up(&self, client: &Client, act: Act) -> anyhow::Result<Vec<Change>> {
+        let mut all: Vec<Change> = Vec::new();
+        loop {
+            let (after_key, after_number) = all.last().map(|last| (last.key.clone(), last.number)).unzip();
+            let query =
+                ListQuery { key: self.key.clone(), given_up: true, after_key, after_number, limit: None };
+            let page = client.ask(&LIST, &self.workload, &query, &(), SLOW)?.value;
+            let unknown = page.unknown_shards;
+            ensure!(unknown == 0, "{unknown} shard(s) are not served now, so nothing was changed: try again");
+            let is_last = !page.more || page.messages.is_empty();
+            all.extend(page.messages.into_iter().map(|Message { key, number, .. }| Change {
+                key,
+                number,
+                act,
+            }));
+            if is_last {
+                return Ok(all);
+            }
+        }
     }
 }
 

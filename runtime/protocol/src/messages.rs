@@ -1,4 +1,4 @@
-//! What the servers of two nodes tell each other of messages. All of it is of level 7.
+//! What the servers of two nodes tell each other of messages. It is of level 7, where nothing else is said.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -141,4 +141,15 @@ pub struct MessageTrouble {
     pub given_up: u64,
     /// Whether there are any for it although it is not deployed.
     pub is_missing: bool,
+}
+
+/// Messages that stay with their sender though their receiver is deployed. Of level 9.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldMessages {
+    /// The workload that has sent them.
+    pub from: String,
+    /// The one that they are for.
+    pub to: String,
+    /// Why they do not arrive.
+    pub reason: String,
 }

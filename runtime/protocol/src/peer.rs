@@ -13,7 +13,7 @@ use crate::call::{Call, CallReply};
 use crate::digest::Digest;
 use crate::envelope::{self, EnvelopeError, Kind};
 use crate::messages::{
-    DeliveryCall, MessageCall, MessageTrouble, MessagesAsk, MessagesFound, SentAsk, SentFate,
+    DeliveryCall, HeldMessages, MessageCall, MessageTrouble, MessagesAsk, MessagesFound, SentAsk, SentFate,
 };
 use crate::objects::{Mend, ObjectRows, ObjectsAsk, ObjectsFound};
 use crate::secret_keys::SecretKey;
@@ -120,6 +120,8 @@ pub enum PeerRequest {
     ShownCall(Box<ShownCall>),
     /// As `Send`, if the client may. Of level 9.
     ShownSend(Box<ShownCall>),
+    /// Which messages stay with their senders there. Of level 9.
+    HeldMessages,
 }
 
 /// The answer to the request of the same name.
@@ -191,6 +193,8 @@ pub enum PeerReply {
     Keys(Vec<SecretKey>),
     /// It is taken into account.
     Noted,
+    /// To [`PeerRequest::HeldMessages`].
+    HeldMessages(Vec<HeldMessages>),
 }
 
 /// What one node has seen of calls that are bounded together.

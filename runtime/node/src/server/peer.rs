@@ -166,6 +166,7 @@ impl NodeServer {
             PeerRequest::MessageTroubles => {
                 PeerReply::MessageTroubles(Box::pin(messages::troubles::own(self)).await)
             }
+            PeerRequest::HeldMessages => PeerReply::HeldMessages(messages::troubles::own_held(self)),
             PeerRequest::KeepKeys(keys) => {
                 PeerReply::KeptKeys(Box::pin(self.guests.secrets().keep(keys)).await)
             }

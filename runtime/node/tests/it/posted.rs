@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use shardloom::server::messages::troubles::own_held;
 use shardloom::server::state::ShardState;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{Channel, GIVEN_UP, RETAINED, Sent, WAITING, encode};
@@ -45,6 +46,19 @@ async fn answers(client: &Client, (workload, key): (&str, &str), method: &str, w
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     panic!("{method} of {key} in {workload} is {last:?}, and not {wanted:?}");
+}
+
+/// Waits until `status` warns in these words.
+async fn warns(client: &Client, words: &str) {
+    let mut warnings = String::new();
+    for _ in 0..200 {
+        warnings = client.admin("GET", "/v1/status", b"").await.json()["warnings"].to_string();
+        if warnings.contains(words) {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(warnings.contains(words), "{warnings}");
 }
 
 /// Rows of one kind that a workload keeps on all shards.
@@ -145,15 +159,7 @@ async fn messages_for_what_is_undeployed_wait_until_it_is_back() {
     let other = Mutex::new(None);
     world.change(|view| *other.lock().unwrap() = view.workloads.remove("other"));
     world.change(|view| commit(view, 0, [to]));
-    let mut warnings = String::new();
-    for _ in 0..200 {
-        warnings = client.admin("GET", "/v1/status", b"").await.json()["warnings"].to_string();
-        if warnings.contains("messages wait for other") {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(warnings.contains("messages wait for other"), "{warnings}");
+    warns(&client, "messages wait for other").await;
     let other = other.into_inner().unwrap().unwrap();
     world.change(|view| drop(view.workloads.insert("other".to_owned(), other)));
     answers(&client, ("other", "x"), "notes", "1\n").await;
@@ -333,4 +339,69 @@ async fn what_the_current_version_refuses_beside_a_canary_is_carried_out_once_th
     assert!(listed(&client, "").await[0]["trouble"].is_string());
     assert_eq!(client.admin("POST", "/v1/workloads/w/promote", b"{}").await.status, 200);
     answers(&client, ("w", &key_on(1)), "notes", "new\n").await;
+}
+
+/// Has a message of `w` wait with its sender, since `other` has no room for it.
+async fn held_up(world: &World, key: &str, shard_function: Value) {
+    let client = world.client(0);
+    assert_eq!(deploy(&client, "w", "object", &["call:other"]).await, 200);
+    let (component, limits) = (client.upload(&guest("posted")).await, json!({ "state_bytes": 1 }));
+    let manifest = json!({ "component": component, "limits": limits, "shard_function": shard_function });
+    assert_eq!(client.admin("PUT", "/v1/workloads/other", manifest.to_string().as_bytes()).await.status, 200);
+    call(&client, &key_of(world, 0), "send", &format!("other {key} note hello")).await;
+    until("it does not arrive", || !world.server(0).router.undelivered.held().is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_does_not_arrive_is_told_by_every_node_and_ends_with_its_receivers_state() {
+    let world = World::start(2).await;
+    let client = world.client(1);
+    held_up(&world, "x", Value::Null).await;
+    until("it has waited for long", || !own_held(&world.server(0)).is_empty()).await;
+    warns(&client, "raise its state_bytes").await;
+    assert_eq!(client.admin("DELETE", "/v1/workloads/other?delete_state=true", b"").await.status, 200);
+    until("it is gone", || {
+        rows(&world, "w", OUTBOX) == 0 && world.server(0).router.undelivered.held().is_empty()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_follow_their_keys_when_the_receivers_shard_function_is_removed() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    held_up(&world, "t1:x", json!(client.upload(&guest("by-tenant")).await)).await;
+    let sent_to = world.server(0).router.undelivered.held().keys().next().unwrap().shard;
+    assert_ne!(sent_to, shard_of_str("t1:x", SHARDS));
+    assert_eq!(deploy(&client, "other", "shard", &[]).await, 200);
+    answers(&client, ("other", "t1:x"), "notes", "hello\n").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_for_a_key_that_no_row_can_name_is_refused() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    assert_eq!(deploy(&client, "w", "shard", &[]).await, 200);
+    client.send("POST", "/v1/send/w/tea%00x?method=add", &[], b"1").await.problem(400, "bad-request", "no");
+    assert_eq!(rows(&world, "w", WAITING), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_that_a_faulty_version_has_refused_is_run_again_in_order_and_once() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    let faulty = json!({ "component": client.upload(&guest("counter")).await }).to_string();
+    assert_eq!(client.admin("PUT", "/v1/workloads/w", faulty.as_bytes()).await.status, 200);
+    for line in [b"1", b"2", b"3"] {
+        assert_eq!(client.send("POST", "/v1/send/w/x?method=note", &[], line).await.status, 202);
+    }
+    until("all are given up", || rows(&world, "w", GIVEN_UP) == 3).await;
+    assert_eq!(deploy(&client, "w", "shard", &[]).await, 200);
+    let changes = [0, 1, 2].map(|number| json!({ "key": "x", "number": number, "act": "run" }));
+    let many = json!({ "changes": changes }).to_string();
+    for changed in [3, 0] {
+        let reply = client.admin("POST", "/v1/workloads/w/messages/many", many.as_bytes()).await;
+        assert_eq!(reply.json()["changed"], changed, "{}", reply.text());
+    }
+    answers(&client, ("w", "x"), "notes", "1\n2\n3\n").await;
 }

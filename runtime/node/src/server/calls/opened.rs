@@ -37,6 +37,7 @@ pub struct Opened {
     counted: AtomicBool,
     /// What is known of the rows that objects share.
     shared: tokio::sync::Mutex<SharedRows>,
+    awaited: Mutex<HashMap<u64, u64>>,
     /// What the last instance was made for.
     setting: Mutex<Option<(Edition, Setting)>>,
     /// What the server keeps there beside guests' values, once somebody has looked.
@@ -93,6 +94,11 @@ impl Opened {
     /// (rule 28).
     pub async fn shared_rows(&self) -> MutexGuard<'_, SharedRows> {
         self.shared.lock().await
+    }
+
+    /// The numbers of waiting messages that clients have asked for, by their tickets.
+    pub fn awaited(&self) -> std::sync::MutexGuard<'_, HashMap<u64, u64>> {
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Looks at what is kept beside values, at first in the state.
@@ -192,6 +198,7 @@ impl OpenedStates {
             erased,
             counted: AtomicBool::new(false),
             shared: tokio::sync::Mutex::new(SharedRows::begin()),
+            awaited: Mutex::default(),
             setting: Mutex::default(),
             beside: Mutex::default(),
         });

@@ -177,7 +177,7 @@ impl CallRouter {
                     "has its keys from another part of requests since this one was taken: send it again";
                 return Err(Problem::new(Code::Resharding, format!("{} {words}", workload.name)));
             }
-            if workload.spec.state_scope == StateScope::Object {
+            if workload.spec.state_scope == StateScope::Object || matches!(trip.taken.errand, Errand::Send) {
                 object_key::check(&trip.taken.request.key)?;
             }
             let shard = self.shard(&view, &workload, trip).await?;

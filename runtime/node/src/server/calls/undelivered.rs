@@ -1,7 +1,8 @@
 //! Which messages of this node's shards wait to be delivered, and where some were given up that had arrived.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use shardloom_control::Level;
 use shardloom_objects::key_layout::OUTBOX;
@@ -34,8 +35,17 @@ pub struct Undelivered {
     more: Notify,
     /// Where messages were given up that had arrived.
     pub given_up: Places,
-    /// Workloads that messages wait for and that are not deployed, as far as was looked.
-    missing: Mutex<BTreeSet<String>>,
+    /// Where nothing arrives.
+    held: Mutex<BTreeMap<Way, Hold>>,
+}
+
+/// Why messages stay with their sender.
+#[derive(Debug)]
+pub struct Hold {
+    /// Since when none has arrived.
+    pub since: Instant,
+    /// What the last try has met.
+    pub reason: String,
 }
 
 /// Each once, in the order in which they were noted.
@@ -50,8 +60,9 @@ impl Undelivered {
         self.ways.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.missing.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The ways on which nothing arrives.
+    pub fn held(&self) -> MutexGuard<'_, BTreeMap<Way, Hold>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that messages may wait there.
@@ -77,19 +88,11 @@ impl Undelivered {
         self.more.notified().await;
     }
 
-    /// Notes that messages wait for a workload which is not deployed.
-    pub fn note_missing(&self, workload: &str) {
-        self.names().insert(workload.to_owned());
-    }
-
-    /// The workloads of which that was noted since this was last forgotten.
-    pub fn missing(&self) -> BTreeSet<String> {
-        self.names().clone()
-    }
-
-    /// Has it noted anew, as far as it is still so.
-    pub fn forget_missing(&self) {
-        self.names().clear();
+    /// Notes why nothing arrives there.
+    pub fn hold(&self, way: &Way, reason: String) {
+        let mut held = self.held();
+        let since = held.get(way).map_or_else(Instant::now, |hold| hold.since);
+        held.insert(way.clone(), Hold { since, reason });
     }
 
     /// Notes what a call has changed that is in the log.
@@ -118,6 +121,7 @@ impl Undelivered {
         ways.order.retain(|way| is_own(way.from.shard));
         ways.known.retain(|way| is_own(way.from.shard));
         drop(ways);
+        self.held().retain(|way, _| is_own(way.from.shard));
         self.given_up.retain(is_own);
     }
 }

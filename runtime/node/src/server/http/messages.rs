@@ -9,7 +9,9 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use shardloom_api::endpoint::segment;
-use shardloom_api::messages::{Acted, Change, FateQuery, ListQuery, Messages, Sent};
+use shardloom_api::messages::{
+    Acted, Change, FateQuery, ListQuery, ManyMessages, Messages, MessagesChanged, Sent,
+};
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::messages::SentFate;
 use tokio::time::Instant;
@@ -137,4 +139,13 @@ pub async fn list(server: Arc<NodeServer>, asked: Asked<ListQuery>) -> Result<Me
 /// `POST /v1/workloads/{name}/messages`
 pub async fn change(server: Arc<NodeServer>, asked: Asked<(), Change>) -> Result<Acted, Problem> {
     listing::change(&server, &asked.by, &asked.parameter, asked.body).await
+}
+
+/// `POST /v1/workloads/{name}/messages/many`
+pub async fn change_many(
+    server: Arc<NodeServer>,
+    asked: Asked<(), ManyMessages>,
+) -> Result<MessagesChanged, Problem> {
+    let changed = listing::change_many(&server, &asked.by, &asked.parameter, asked.body.changes).await?;
+    Ok(MessagesChanged { changed })
 }

@@ -140,6 +140,7 @@ fn deploying(table: Table) -> Table {
         .answer(&api::timers::CHANGE, timers::change)
         .answer(&api::messages::LIST, messages::list)
         .answer(&api::messages::CHANGE, messages::change)
+        .answer(&api::messages::CHANGE_MANY, messages::change_many)
         .answer(&api::timers::PAUSE, timers::pause)
         .answer(&api::timers::RESUME, timers::resume)
         .answer(&api::workloads::PROMOTE, workloads::promote)

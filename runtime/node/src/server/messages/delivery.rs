@@ -43,6 +43,8 @@ const RETRY: Duration = Duration::from_millis(500);
 const SERVED_SOON: Duration = Duration::from_millis(20);
 /// Rows that are removed at once.
 const REMOVED_MAX: usize = 1_000;
+/// The one reason for which a channel is not tried again until something has changed.
+const NOT_DEPLOYED: &str = "it is not deployed";
 
 /// Why nothing more is delivered on a channel for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +53,8 @@ enum Rest {
     Empty,
     /// Something does not arrive.
     Held,
+    /// The receiver is not deployed. Its state was last deleted by this entry of the control log.
+    Nowhere(u64),
 }
 
 /// What has come of the deliveries on a channel.
@@ -65,12 +69,12 @@ struct Post<'a> {
     server: &'a Arc<NodeServer>,
     /// Shards whose messages were looked for, with the epochs under which they were.
     shards: BTreeMap<ShardId, Epoch>,
-    /// The workloads that are deployed.
-    workloads: BTreeSet<String>,
+    /// The workloads that were deployed then, and the last restore.
+    workloads: (BTreeSet<String>, u64),
     /// Channels on which messages are delivered, and whether more may have come since.
     under_way: BTreeMap<Way, bool>,
-    /// Those to workloads that are not deployed.
-    nowhere: BTreeSet<Way>,
+    /// Those to workloads that are not deployed, as in [`Rest::Nowhere`].
+    nowhere: BTreeMap<Way, u64>,
     /// Where messages have arrived that are kept for a backup.
     retained: BTreeSet<Place>,
     /// Those on which nothing arrives, by when they are tried again.
@@ -83,9 +87,9 @@ pub async fn run(server: &Arc<NodeServer>) {
     let mut post = Post {
         server,
         shards: BTreeMap::new(),
-        workloads: BTreeSet::new(),
+        workloads: (BTreeSet::new(), 0),
         under_way: BTreeMap::new(),
-        nowhere: BTreeSet::new(),
+        nowhere: BTreeMap::new(),
         retained: BTreeSet::new(),
         later: BTreeMap::new(),
         channels: JoinSet::new(),
@@ -107,7 +111,7 @@ pub async fn run(server: &Arc<NodeServer>) {
         while post.under_way.len() < CHANNELS_MAX
             && let Some(way) = server.router.undelivered.take()
         {
-            post.begin(&view, way);
+            post.begin(way);
         }
         let pause = if follows { SERVED_SOON } else { RETRY };
         tokio::select! {
@@ -137,13 +141,16 @@ impl Post<'_> {
         if self.shards.keys().any(|shard| !is_own(*shard)) {
             self.shards.retain(|shard, _| is_own(*shard));
             undelivered.retain(is_own);
-            self.nowhere.retain(|way| is_own(way.from.shard));
+            self.nowhere.retain(|way, _| is_own(way.from.shard));
             self.retained.retain(|place| is_own(place.shard));
         }
-        if !view.workloads.keys().eq(&self.workloads) {
-            self.workloads = view.workloads.keys().cloned().collect();
-            undelivered.forget_missing();
-            std::mem::take(&mut self.nowhere).into_iter().for_each(|way| undelivered.note(way));
+        for (way, _) in self.nowhere.extract_if(.., |way, erased| !is_nowhere(view, way, *erased)) {
+            undelivered.note(way);
+        }
+        if !view.workloads.keys().eq(&self.workloads.0) || view.origin() != self.workloads.1 {
+            self.workloads = (view.workloads.keys().cloned().collect(), view.origin());
+            // Their senders may be deleted.
+            std::mem::take(&mut self.nowhere).into_keys().for_each(|way| undelivered.note(way));
             // A restore brings messages that no call has sent here.
             self.shards.clear();
         }
@@ -190,11 +197,8 @@ impl Post<'_> {
     }
 
     /// Has the messages of a channel delivered.
-    fn begin(&mut self, view: &View, way: Way) {
-        if !view.workloads.contains_key(&*way.to) {
-            self.server.router.undelivered.note_missing(&way.to);
-            self.nowhere.insert(way);
-        } else if let Some(more) = self.under_way.get_mut(&way) {
+    fn begin(&mut self, way: Way) {
+        if let Some(more) = self.under_way.get_mut(&way) {
             *more = true;
         } else {
             self.under_way.insert(way.clone(), false);
@@ -216,6 +220,10 @@ impl Post<'_> {
             Rest::Held => self.later.entry(Instant::now() + RETRY).or_default().push(way),
             Rest::Empty if has_more => self.server.router.undelivered.note(way),
             Rest::Empty => {}
+            Rest::Nowhere(erased) if is_nowhere(&self.server.fabric.view(), &way, erased) => {
+                self.nowhere.insert(way, erased);
+            }
+            Rest::Nowhere(_) => self.server.router.undelivered.note(way),
         }
     }
 
@@ -231,6 +239,11 @@ impl Post<'_> {
             }
         }
     }
+}
+
+/// Whether a way still leads nowhere: its workload has neither come back, nor was it deleted since.
+fn is_nowhere(view: &View, way: &Way, erased: u64) -> bool {
+    !view.workloads.contains_key(&*way.to) && view.erasures.last(&way.to) == erased
 }
 
 /// Removes messages that have arrived from a place; says whether none is left.
@@ -251,37 +264,60 @@ async fn remove_retained(server: &NodeServer, view: &View, place: &Place) -> Res
 
 /// Delivers on a channel until nothing is left, or something does not arrive.
 async fn deliver_all(server: &NodeServer, way: &Way) -> Delivered {
-    let mut retains = false;
+    let (undelivered, mut retains) = (&server.router.undelivered, false);
     loop {
-        match deliver(server, way).await {
-            Ok(Some(retained)) => retains |= retained,
-            Ok(None) => return Delivered { rest: Rest::Empty, retains },
-            Err(error) => {
-                tracing::debug!(?way, error, "messages do not arrive now");
-                return Delivered { rest: Rest::Held, retains };
+        let view = server.fabric.view();
+        let Some(opened) = server.router.opened(way.from.shard, &way.from.workload) else {
+            return Delivered { rest: Rest::Held, retains };
+        };
+        match deliver(server, &view, &opened, way).await {
+            Ok(delivered) => {
+                undelivered.held().remove(way);
+                let Some(retained) = delivered else { return Delivered { rest: Rest::Empty, retains } };
+                retains |= retained;
+            }
+            Err(reason) => {
+                tracing::debug!(?way, reason, "messages do not arrive now");
+                let rest = if reason == NOT_DEPLOYED {
+                    Rest::Nowhere(view.erasures.last(&way.to))
+                } else {
+                    Rest::Held
+                };
+                undelivered.hold(way, reason);
+                return Delivered { rest, retains };
             }
         }
     }
 }
 
 /// Delivers the oldest messages of a channel, if there are any; says whether they are kept for a backup.
-async fn deliver(server: &NodeServer, way: &Way) -> Result<Option<bool>, String> {
-    let not_served = || "the shard is not served here".to_owned();
-    let opened = server.router.opened(way.from.shard, &way.from.workload).ok_or_else(not_served)?;
-    let view = server.fabric.view();
-    let workload = view.workloads.get(&*way.to).ok_or("it is not deployed")?;
+async fn deliver(
+    server: &NodeServer,
+    view: &View,
+    opened: &Opened,
+    way: &Way,
+) -> Result<Option<bool>, String> {
+    // Rows that a restore brings are of no known origin until it ends.
+    if view.restores.under_way.is_some() {
+        return Err(NOT_DEPLOYED.to_owned());
+    }
     let rows = oldest(&*opened.view, way, view.origin()).map_err(|error| error.to_string())?;
     let Some((channel, _)) = rows.first().and_then(|(row, _)| Channel::of_row(row)) else { return Ok(None) };
-    let seen = opened.state.last();
-    committed(&*opened.state, seen).await.map_err(|_| not_served())?;
-    if workload.spec.shard_function.is_some() {
-        let moved = misplaced(server, &view, workload, way, &rows).await?;
-        if !moved.is_empty() {
-            readdress(server, &opened, way, moved).await.map_err(|error| error.to_string())?;
-            return Ok(Some(false));
-        }
+    let sent: Result<Vec<Sent>, StateError> = rows.iter().map(|(_, sent)| decode(sent)).collect();
+    let mut sent = sent.map_err(|error| error.to_string())?;
+    let void =
+        rows.iter().zip(&sent).filter(|(_, sent)| view.is_deleted_since(&way.to, channel.origin, sent.known));
+    let void: Vec<Change> = void.map(|((key, _), _)| Change { key: key.clone(), value: None }).collect();
+    if !void.is_empty() {
+        return write(opened, void).await.map(|()| Some(false)).map_err(|error| error.to_string());
     }
-    let first: Sent = decode(&rows[0].1).map_err(|error| error.to_string())?;
+    let workload = view.workloads.get(&*way.to).ok_or(NOT_DEPLOYED)?;
+    committed(&*opened.state, opened.state.last()).await.map_err(|_| "the sender's shard is not served")?;
+    let moved = misplaced(server, view, workload, way, (&rows, &sent)).await?;
+    if !moved.is_empty() {
+        readdress(server, opened, way, moved).await.map_err(|error| error.to_string())?;
+        return Ok(Some(false));
+    }
     let named = |(row, sent): &(Bytes, Bytes)| Some((Channel::of_row(row)?.1, sent.clone()));
     let delivery = Delivery {
         from: way.from.workload.to_string(),
@@ -292,7 +328,7 @@ async fn deliver(server: &NodeServer, way: &Way) -> Result<Option<bool>, String>
     };
     let open = server.router.begin();
     let request = GuestRequest {
-        key: first.to,
+        key: sent.swap_remove(0).to,
         method: String::new(),
         headers: Vec::new(),
         body: Bytes::new(),
@@ -311,7 +347,7 @@ async fn deliver(server: &NodeServer, way: &Way) -> Result<Option<bool>, String>
     };
     let answer = server.router.call(taken).await.map_err(|problem| problem.detail)?;
     answer.said.map_err(|failure| format!("{failure:?}"))?;
-    confirm(server, &opened, rows).await.map(Some).map_err(|error| error.to_string())
+    confirm(server, opened, rows).await.map(Some).map_err(|error| error.to_string())
 }
 
 /// The oldest messages of a channel, by their rows. Those from before a restore were sent before all others.
@@ -364,11 +400,10 @@ async fn misplaced(
     view: &View,
     workload: &Workload,
     way: &Way,
-    rows: &[(Bytes, Bytes)],
+    (rows, sent): (&[(Bytes, Bytes)], &[Sent]),
 ) -> Result<Vec<(Bytes, Bytes, ShardId)>, String> {
     let mut moved = Vec::new();
-    for (row, value) in rows {
-        let sent: Sent = decode(value).map_err(|error| error.to_string())?;
+    for ((row, value), sent) in rows.iter().zip(sent) {
         let shard = server.router.place(view, workload, &sent.to).await.map_err(|problem| problem.detail)?;
         if shard != way.shard {
             moved.push((row.clone(), value.clone(), shard));

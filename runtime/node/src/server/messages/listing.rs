@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use shardloom_api::messages::{Act, Acted, Change, ListQuery, Message as Shown, Messages};
+use shardloom_api::messages::{Act, Acted, CHANGES_MAX, Change, ListQuery, Message as Shown, Messages};
 use shardloom_host::StateError;
 use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, of_row, row};
 use shardloom_protocol::call::GuestRequest;
@@ -125,13 +125,61 @@ pub async fn change(
     workload: &str,
     change: Change,
 ) -> Result<Acted, Problem> {
-    let Change { key, number, act } = change;
-    let (act, words) = match act {
-        Act::Run => (MessageAct::RunAgain, "run"),
-        Act::Drop => (MessageAct::Drop, "drop"),
-        Act::Unknown => return Err(Problem::new(Code::BadRequest, "`act` is one of `run` and `drop`")),
-    };
-    let what = format!("{words} the message {number} for {key:?} in {workload}");
+    let (act, words) = act_of(&change)?;
+    let what = format!("{words} the message {} for {:?} in {workload}", change.number, change.key);
+    let done = in_turn(server, workload, change, act).await;
+    note(server, by, (what, None), done.as_ref().err().map(|problem| problem.detail.clone())).await;
+    done.map(|()| Acted {})
+}
+
+/// The same for several, one after another, with one line in the audit. Says how many of them were there.
+///
+/// # Errors
+/// As [`change`]. Those before the one that has failed are changed.
+pub async fn change_many(
+    server: &NodeServer,
+    by: &AllowedAct,
+    workload: &str,
+    changes: Vec<Change>,
+) -> Result<usize, Problem> {
+    if changes.len() > CHANGES_MAX {
+        return Err(Problem::new(
+            Code::BadRequest,
+            format!("one request changes at most {CHANGES_MAX} messages"),
+        ));
+    }
+    let acts = changes.iter().map(act_of).collect::<Result<Vec<_>, _>>()?;
+    let (mut run, mut dropped, mut failed) = (0, 0, None);
+    for (change, (act, _)) in changes.into_iter().zip(acts) {
+        match in_turn(server, workload, change, act).await {
+            Ok(()) if act == MessageAct::Drop => dropped += 1,
+            Ok(()) => run += 1,
+            Err(problem) if problem.code == Code::NotFound => {}
+            Err(problem) => {
+                failed = Some(problem);
+                break;
+            }
+        }
+    }
+    note(server, by, (format!("run {run} and drop {dropped} message(s) in {workload}"), None), None).await;
+    failed.map_or(Ok(run + dropped), Err)
+}
+
+fn act_of(change: &Change) -> Result<(MessageAct, &'static str), Problem> {
+    match change.act {
+        Act::Run => Ok((MessageAct::RunAgain, "run")),
+        Act::Drop => Ok((MessageAct::Drop, "drop")),
+        Act::Unknown => Err(Problem::new(Code::BadRequest, "`act` is one of `run` and `drop`")),
+    }
+}
+
+async fn in_turn(
+    server: &NodeServer,
+    workload: &str,
+    change: Change,
+    act: MessageAct,
+) -> Result<(), Problem> {
+    let Change { key, number, .. } = change;
     let open = server.router.begin();
     let request =
         GuestRequest { key, method: String::new(), headers: Vec::new(), body: Bytes::new(), http: None };
@@ -146,8 +194,5 @@ pub async fn change(
         room: None,
         deadline: Instant::now() + Duration::from_millis(server.timings.call_default_ms),
     };
-    let done = server.router.call(taken).await.and_then(|answer| answer.said.map_err(failure_problem));
-    let refused = done.as_ref().err().map(|problem| problem.detail.clone());
-    note(server, by, (what, None), refused).await;
-    done.map(|_| Acted {})
+    server.router.call(taken).await?.said.map(drop).map_err(failure_problem)
 }

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use shardloom_host::{StateError, StateView};
-use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, row};
+use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, of_row, row};
 use shardloom_objects::replies::{Idempotent, Known};
 use shardloom_protocol::messages::{SentAsk, SentFate};
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
 use tokio::time::{Instant, sleep};
 
 use crate::server::backup::committed;
+use crate::server::calls::opened::Opened;
+use crate::server::calls::shared_rows::WAITING_MAX;
 use crate::server::node_server::NodeServer;
 use crate::server::objects::told;
 use crate::server::problem::{Code, Problem};
@@ -67,13 +69,27 @@ async fn look(server: &NodeServer, (workload, key, ticket): (&str, &str, u64)) -
 pub async fn own_fate(server: &NodeServer, ask: &SentAsk) -> Result<SentFate, TransferRefusal> {
     let permit = server.fabric.enter(ask.shard).map_err(|_| TransferRefusal::NotServed)?;
     let opened = server.router.opened(ask.shard, &ask.workload).ok_or(TransferRefusal::NotServed)?;
-    let fate = read(&*opened.view, ask).map_err(|error| TransferRefusal::Failed(error.to_string()))?;
+    let fate = read(&opened, ask).map_err(|error| TransferRefusal::Failed(error.to_string()))?;
     committed(&*opened.state, opened.state.last()).await?;
     if permit.may_answer() { Ok(fate) } else { Err(TransferRefusal::NotServed) }
 }
 
-fn read(state: &dyn StateView, ask: &SentAsk) -> Result<SentFate, StateError> {
-    if let Some(message) = find(state, ask, WAITING)? {
+fn read(opened: &Opened, ask: &SentAsk) -> Result<SentFate, StateError> {
+    let state = &*opened.view;
+    // Whoever waits asks again and again: the key's messages are searched once.
+    let number = opened.awaited().get(&ask.ticket).copied();
+    if let Some(number) = number
+        && let Some(message) = state.get(&row(WAITING, &ask.key, number))?
+    {
+        return Ok(SentFate::Waits(decode::<Arrived>(&message)?.trouble));
+    }
+    opened.awaited().remove(&ask.ticket);
+    if let Some((number, message)) = find(state, ask, WAITING)? {
+        let mut awaited = opened.awaited();
+        if awaited.len() >= WAITING_MAX {
+            awaited.clear();
+        }
+        awaited.insert(ask.ticket, number);
         return Ok(SentFate::Waits(message.trouble));
     }
     let known = Idempotent::of_message(&ask.key, ask.ticket).look_up(state)?;
@@ -81,20 +97,21 @@ fn read(state: &dyn StateView, ask: &SentAsk) -> Result<SentFate, StateError> {
         return Ok(SentFate::Done(reply));
     }
     let given_up = find(state, ask, GIVEN_UP)?;
-    Ok(given_up.map_or(SentFate::Unknown, |message| SentFate::GivenUp(message.trouble.unwrap_or_default())))
+    Ok(given_up
+        .map_or(SentFate::Unknown, |(_, message)| SentFate::GivenUp(message.trouble.unwrap_or_default())))
 }
 
-/// The message of that ticket, if it is among those of this kind.
-fn find(state: &dyn StateView, ask: &SentAsk, kind: u8) -> Result<Option<Arrived>, StateError> {
+/// The message of that ticket and its number, if it is among those of this kind.
+fn find(state: &dyn StateView, ask: &SentAsk, kind: u8) -> Result<Option<(u64, Arrived)>, StateError> {
     let (mut start, end) = (row(kind, &ask.key, 0), [&[kind], ask.key.as_bytes(), &[1]].concat());
     loop {
         let rows = state.scan(&start, Some(&end), PAGE.0, PAGE.1)?;
         let Some((last, _)) = rows.last() else { return Ok(None) };
         start = [&last[..], &[0]].concat().into();
-        for (_, message) in rows {
+        for (row, message) in rows {
             let message: Arrived = decode(&message)?;
             if message.ticket == Some(ask.ticket) {
-                return Ok(Some(message));
+                return Ok(of_row(&row).map(|(_, number)| (number, message)));
             }
         }
     }

@@ -1,11 +1,12 @@
-//! What `status` says of messages: those that were given up, and those that have nowhere to go.
+//! What `status` says of messages: those that were given up, and those that do not arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use shardloom_control::Level;
 use shardloom_objects::messages::GIVEN_UP;
-use shardloom_protocol::messages::MessageTrouble;
+use shardloom_protocol::messages::{HeldMessages, MessageTrouble};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;
 use tokio::time::Instant;
@@ -18,13 +19,20 @@ use crate::server::view::View;
 
 /// How long a node may take to tell; `status` does without it then.
 const ANSWER_WAIT_MAX: Duration = Duration::from_millis(500);
+/// For how long messages may stay with their sender before that is told: longer than a shard takes to get its next owner.
+const HELD_UNTOLD_MAX: Duration = Duration::from_secs(3);
+/// The level of formats from which on nodes tell each other of those.
+const HELD_SINCE: Level = Level(9);
 
 /// What all live nodes tell, in sentences.
 pub async fn survey(server: &NodeServer, view: &View) -> Vec<String> {
     if view.formats < MESSAGES_SINCE {
         return Vec::new();
     }
-    let told = join_all(view.live_nodes().map(|node| ask(server, view, node))).await;
+    let (told, held) = tokio::join!(
+        join_all(view.live_nodes().map(|node| ask(server, view, node))),
+        join_all(view.live_nodes().map(|node| ask_held(server, view, node)))
+    );
     let (mut given_up, mut missing) = (BTreeMap::<String, u64>::new(), BTreeSet::new());
     for trouble in told.into_iter().flatten() {
         if trouble.is_missing {
@@ -41,30 +49,65 @@ pub async fn survey(server: &NodeServer, view: &View) -> Vec<String> {
     let missing = missing.iter().map(|workload| {
         format!("messages wait for {workload}, which is not deployed: they are delivered once it is")
     });
-    given_up.chain(missing).collect()
+    let held: BTreeMap<_, _> =
+        held.into_iter().flatten().map(|held| ((held.from, held.to), held.reason)).collect();
+    let held = held.iter().map(|((from, to), reason)| {
+        format!("messages from {from} do not arrive at {to}, and wait with their sender: {reason}")
+    });
+    given_up.chain(missing).chain(held).collect()
 }
 
 async fn ask(server: &NodeServer, view: &View, node: NodeId) -> Vec<MessageTrouble> {
     if node == view.this_node {
         return own(server).await;
     }
-    let Ok(request) = PeerRequest::MessageTroubles.encode() else { return Vec::new() };
+    match told(server, node, PeerRequest::MessageTroubles).await {
+        Some(PeerReply::MessageTroubles(troubles)) => troubles,
+        _ => Vec::new(),
+    }
+}
+
+async fn ask_held(server: &NodeServer, view: &View, node: NodeId) -> Vec<HeldMessages> {
+    if node == view.this_node {
+        return own_held(server);
+    }
+    if view.formats >= HELD_SINCE
+        && let Some(PeerReply::HeldMessages(held)) = told(server, node, PeerRequest::HeldMessages).await
+    {
+        return held;
+    }
+    Vec::new()
+}
+
+async fn told(server: &NodeServer, node: NodeId, request: PeerRequest) -> Option<PeerReply> {
     let deadline = Instant::now() + ANSWER_WAIT_MAX;
-    let reply = server.fabric.request(node, Class::Control, request, deadline).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::MessageTroubles(troubles))) => troubles,
-        other => {
-            tracing::debug!(%node, ?other, "a node did not tell how messages fare");
-            Vec::new()
+    let reply = server.fabric.request(node, Class::Control, request.encode().ok()?, deadline).await;
+    let reply =
+        reply.inspect_err(|error| tracing::debug!(%node, %error, "a node did not tell how messages fare"));
+    PeerReply::decode(&reply.ok()?).ok()
+}
+
+/// What stays with its senders on this node, with one reason for each two workloads.
+pub fn own_held(server: &NodeServer) -> Vec<HeldMessages> {
+    let (view, held) = (server.fabric.view(), server.router.undelivered.held());
+    let mut reasons = BTreeMap::new();
+    for (way, hold) in held.iter().filter(|(_, hold)| hold.since.elapsed() >= HELD_UNTOLD_MAX) {
+        if view.workloads.contains_key(&*way.to) && view.map.owner(way.from.shard) == Some(view.this_node) {
+            reasons.insert((&*way.from.workload, &*way.to), &hold.reason);
         }
     }
+    reasons
+        .into_iter()
+        .map(|((from, to), reason)| HeldMessages { from: from.into(), to: to.into(), reason: reason.clone() })
+        .collect()
 }
 
 /// What this node sees on the shards that it serves.
 pub async fn own(server: &NodeServer) -> Vec<MessageTrouble> {
     let view = server.fabric.view();
     let given_up = count_rows(server, &server.router.undelivered.given_up, GIVEN_UP);
-    let missing = server.router.undelivered.missing();
+    let missing: BTreeSet<String> =
+        server.router.undelivered.held().keys().map(|way| way.to.to_string()).collect();
     let missing = missing.into_iter().filter(|workload| !view.workloads.contains_key(workload));
     let missing = missing.map(|workload| MessageTrouble { workload, given_up: 0, is_missing: true });
     let given_up = given_up.into_iter().map(|(workload, given_up)| MessageTrouble {

@@ -96,7 +96,8 @@ impl ShardTask {
                     return Err(NotWritten::Busy(format!("{waiting} messages wait there already")));
                 }
                 if !arriving.is_empty() && view.bytes() + bytes as u64 > state_bytes_max {
-                    let words = "the workload keeps as many bytes on the shard as it may";
+                    let words =
+                        "the workload keeps as many bytes on the shard as it may: raise its state_bytes";
                     return Err(NotWritten::Busy(words.into()));
                 }
                 let mut writes = shared.count(view, inbox::keep(view, arriving, now)?)?;
