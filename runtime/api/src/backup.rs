@@ -25,11 +25,18 @@ pub const DELETIONS: Endpoint<(), (), BTreeMap<String, u64>> = Endpoint::new(
     "Whose state was deleted, and since which entry of the control log",
 );
 /// Has messages stay with their senders after they have arrived: shards are copied at different moments.
-pub const RETAIN: Endpoint<(), (), Retained> = Endpoint::new(
+pub const RETAIN: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
     Verb::Post,
     "/v1/admin/backup/messages",
     (Admin, Cluster),
     "Keep messages that have arrived, for a quarter of an hour, so that a backup has them",
+);
+/// Lets go of them, unless another backup needs them.
+pub const RELEASE: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
+    Verb::Delete,
+    "/v1/admin/backup/messages",
+    (Admin, Cluster),
+    "Say that a backup has ended, and needs no more messages",
 );
 /// The state of a shard, as [`shard_file`](shardloom_protocol::shard_file) draws it.
 pub const SHARD: Endpoint = Endpoint::new(
@@ -40,7 +47,16 @@ pub const SHARD: Endpoint = Endpoint::new(
 )
 .gives(Content::Bytes("application/octet-stream"));
 
-/// They are kept from now on.
+/// For which backup messages are kept.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupQuery {
+    /// A random number that tells it from others. Without one they cannot be let go of early.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<u64>,
+}
+
+/// It is noted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Retained {}

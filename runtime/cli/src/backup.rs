@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use shardloom_api::backup::{DELETIONS, NAMES, RETAIN};
+use shardloom_api::backup::{BackupQuery, DELETIONS, NAMES, RELEASE, RETAIN};
 use shardloom_api::components::DOWNLOAD;
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
@@ -17,7 +17,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::kept::KeptName;
 
 use super::backup_dir::BackupDir;
-use super::client::{Client, ClientError, SLOW};
+use super::client::{Client, ClientError, QUICK, SLOW};
 use super::contents;
 use super::manifest::{FileEntry, Manifest, ShardEntry, Spec, WorkloadEntry};
 use super::shard_work::{PART_SILENCE_MAX, each_shard, tried};
@@ -59,7 +59,11 @@ impl Backup {
         let directory = BackupDir::create(&self.directory)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let mut manifest = Manifest::begin(status.cluster_id, status.shard_count, now);
-        let (shards, names) = states(&client, &directory, status.shard_count)?;
+        let this = BackupQuery { backup: getrandom::u64().ok() };
+        let saved = states(&client, &directory, status.shard_count, &this);
+        // If this fails, as with older nodes, messages are let go of a quarter of an hour later.
+        let _ = client.ask(&RELEASE, "", &this, &(), QUICK);
+        let (shards, names) = saved?;
         manifest.shards = shards;
         manifest.keep(names);
         (manifest.weigher, manifest.built_in_weigher) = weigher(&client)?;
@@ -94,16 +98,17 @@ fn states(
     client: &Client,
     directory: &BackupDir,
     shards: u32,
+    this: &BackupQuery,
 ) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, KeptName>)> {
     let mut deleted = deletions(client)?;
-    let retained = Mutex::new(retain(client)?);
+    let retained = Mutex::new(retain(client, this)?);
     for _ in 0..ROUNDS_MAX {
         let bar = progress::count("shards saved", u64::from(shards));
         let saved = each_shard(0..shards, |shard| {
             {
                 let mut since = retained.lock().unwrap_or_else(PoisonError::into_inner);
                 if since.elapsed() > RETAINED_AGAIN {
-                    *since = retain(client)?;
+                    *since = retain(client, this)?;
                 }
             }
             let entry = save(client, directory, shard)?;
@@ -135,9 +140,9 @@ fn deletions(client: &Client) -> anyhow::Result<BTreeMap<String, u64>> {
 }
 
 /// Has senders keep messages that have arrived: a shard that was saved before has not got them. Says since when they do.
-fn retain(client: &Client) -> anyhow::Result<Instant> {
+fn retain(client: &Client, this: &BackupQuery) -> anyhow::Result<Instant> {
     let since = Instant::now();
-    match client.ask(&RETAIN, "", &(), &(), SLOW) {
+    match client.ask(&RETAIN, "", this, &(), SLOW) {
         Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {}
         retained => drop(retained?),
     }

@@ -68,6 +68,7 @@ pub enum ControlCommand {
     // Level 9.
     CreateLimitedToken(Box<CreateLimitedToken>),
     EndToken(EndToken),
+    RetainForBackup(RetainForBackup),
 }
 
 impl ControlCommand {
@@ -114,6 +115,7 @@ impl ControlCommand {
             ControlCommand::ChangeSecrets(operation) => &**operation,
             ControlCommand::CreateLimitedToken(operation) => &**operation,
             ControlCommand::EndToken(operation) => operation,
+            ControlCommand::RetainForBackup(operation) => operation,
         }
     }
 

@@ -77,6 +77,9 @@ pub struct ControlState {
     /// What level 8 has added, behind that.
     #[serde(skip)]
     pub level_8: Level8,
+    /// Backups that are being made, and until when each needs messages that have arrived. A section of snapshots.
+    #[serde(skip)]
+    pub backups: BTreeMap<u64, u64>,
 }
 
 /// What an entry changed: shards whose assignment differs now, for the protocol's shells.
@@ -107,6 +110,7 @@ impl ControlState {
             level_6: Level6::default(),
             level_7: Level7::default(),
             level_8: Level8::default(),
+            backups: BTreeMap::new(),
             founding,
         }
     }

@@ -11,6 +11,9 @@ use crate::outcome::{Outcome, Refused};
 use crate::state::ControlState;
 use crate::versions::Workload;
 
+/// From this level on a pause belongs to the state of a name, deployed or not.
+pub(crate) const STATES_PAUSE_SINCE: Level = Level(9);
+
 impl ControlState {
     /// Deploys a workload.
     pub(crate) fn deploy(
@@ -100,7 +103,9 @@ impl ControlState {
             return Err(Refused::UnknownWorkload { name: name.to_owned() });
         };
         self.later.exclusions.require(name, Labels::new());
-        self.level_6.paused.remove(name);
+        if self.level() < STATES_PAUSE_SINCE {
+            self.level_6.paused.remove(name);
+        }
         self.retired.insert(name.to_owned(), workload.newest);
         let spec = &workload.current.spec;
         if let Some(http) = spec.http.as_ref().filter(|_| self.level() >= Level(3)) {
@@ -121,6 +126,7 @@ impl ControlState {
         // Nothing lies anywhere, so the next deploy may place keys as it likes.
         self.forget_left(name);
         self.level_5.movable.remove(name);
+        self.level_6.paused.remove(name);
         self.level_8.secrets.forget(name);
         self.level_3.erasures.erase(name.to_owned(), index);
     }

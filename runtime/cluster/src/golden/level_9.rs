@@ -1,14 +1,15 @@
-//! The bytes of what level 9 has added: its commands, and a snapshot with the limits of tokens.
+//! The bytes of what level 9 has added: its commands, and a snapshot with its sections.
 
 use shardloom_control::level::Level;
 use shardloom_control::operations::{
-    CreateAccessToken, CreateLimitedToken, DeployWorkload, EndToken, RaiseLevel,
+    CreateAccessToken, CreateLimitedToken, DeployWorkload, EndToken, RaiseLevel, RetainForBackup,
 };
 use shardloom_control::{ControlCommand, TokenLimits, TokenRole};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
 
 use super::{hold, level_2, level_8, spec};
+use crate::raft::SnapshotStore;
 
 /// What builds of level 9 write: a name and its bytes in each line.
 const LEVEL_9: &str = include_str!("../level-9.golden");
@@ -34,6 +35,10 @@ fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
         ("create-token-with-limits", create("ci")),
         ("create-another", create("ended")),
         ("end-token", ControlCommand::EndToken(EndToken { name: "ended".into(), since: before + 4 })),
+        (
+            "retain-for-backup",
+            ControlCommand::RetainForBackup(RetainForBackup { backup: 7, until: Some(300) }),
+        ),
     ]
 }
 
@@ -42,7 +47,8 @@ fn what_level_9_adds_stays_as_it_is() {
     let mut state = level_8::applied();
     let before = state.last.unwrap().index;
     let written = level_2::write(&mut state, commands(before));
-    let control = state.control.unwrap();
+    let control = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap().control.unwrap();
+    assert_eq!(control.backups, [(7, 300)].into());
     assert_eq!((control.level(), control.access.limits().len()), (Level(9), 1));
     hold(LEVEL_9, &written);
 }

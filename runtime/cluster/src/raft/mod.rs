@@ -9,6 +9,7 @@ mod heartbeats;
 pub(crate) mod lead_asks;
 mod log_store;
 mod network;
+mod sections;
 mod snapshots;
 mod sole_voter;
 mod state_machine;

@@ -9,6 +9,7 @@
 //!
 //! The checksum covers what follows it. The same bytes travel to members that are too far behind for the log. The version is two above the level of
 //! formats that the cluster is at; what each level above the first has added to the state stands behind it, from that level on.
+//! From level 9 on, that is in named sections.
 
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 
 use super::applied::AppliedState;
 use super::config::LogId;
+use super::sections;
 use crate::formats::{NewerBuild, highest};
 use shardloom_control::ControlState;
 use shardloom_control::level::{LEVEL_MIN, Level};
@@ -203,7 +205,7 @@ impl SnapshotStore {
             body = postcard::to_extend(&control.level_8, body)?;
         }
         if let Some(control) = state.control.as_ref().filter(|_| level > Level(8)) {
-            body = postcard::to_extend(&control.access.limits(), body)?;
+            body = postcard::to_extend(&sections::of(control)?, body)?;
         }
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend(MAGIC);
@@ -264,7 +266,7 @@ fn decode_later(control: &mut ControlState, level: Level, mut rest: &[u8]) -> Re
         (control.level_8, rest) = postcard::take_from_bytes(rest)?;
     }
     if level > Level(8) {
-        control.access.limit(postcard::from_bytes(rest)?);
+        sections::read(control, &postcard::from_bytes(rest)?)?;
     }
     Ok(())
 }

@@ -23,6 +23,7 @@ use crate::outcome::{Outcome, Refused};
 use crate::restores::{Restore, RestoreChange, RestoreRefused, Restores};
 use crate::state::ControlState;
 use crate::versions::{Canary, VERSIONS_KEPT, Workload, WorkloadVersion, can_be_canary};
+use crate::workloads::STATES_PAUSE_SINCE;
 
 /// A step of the restore of a backup.
 impl Operation for RestoreChange {
@@ -108,6 +109,9 @@ impl ControlState {
             return Ok(());
         }
         let Restore { backup, names, .. } = self.level_4.restores.of(restore)?.clone();
+        if self.level() >= STATES_PAUSE_SINCE {
+            self.level_6.paused.extend(names.keys().cloned());
+        }
         let mut workloads = Vec::new();
         for (name, kept) in names {
             let newest = self.retired.get(&name).copied().unwrap_or(0);

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom_control::Level;
+use shardloom_objects::rows::Kind;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::peer::TransferRefusal;
 use shardloom_protocol::shard_file::decode_rows;
@@ -50,6 +52,7 @@ impl<'a> Restored<'a> {
         may: impl Fn(&View) -> Result<(), String>,
     ) -> Result<(), TransferRefusal> {
         for batch in batches {
+            is_known(&batch, self.server.fabric.view().formats)?;
             // In this order; see above.
             let last = self.state.last();
             may(&self.server.fabric.view()).map_err(TransferRefusal::Refused)?;
@@ -70,6 +73,17 @@ impl<'a> Restored<'a> {
         backup::committed(&*self.state, last).await?;
         if self.permit.may_answer() { Ok(()) } else { Err(TransferRefusal::NotServed) }
     }
+}
+
+/// Refuses rows that some member would not keep right.
+fn is_known(batch: &WriteBatch, formats: Level) -> Result<(), TransferRefusal> {
+    let levels = batch.changes.iter().filter_map(|change| Kind::of(&change.key)).map(Kind::level);
+    let Some(needed) = levels.max().filter(|needed| *needed > formats.0) else { return Ok(()) };
+    Err(TransferRefusal::Refused(format!(
+        "the state of {} needs formats of level {needed}, and this cluster is at level {}: upgrade all its \
+         nodes, and run the restore again",
+        batch.workload, formats.0
+    )))
 }
 
 /// A batch that no call has written.
@@ -133,5 +147,11 @@ mod tests {
     fn rows_of_the_server_itself_are_not_taken() {
         assert!(batches(rows(&[(b"\x08.restoremark", 33)])).is_err());
         assert!(batches(rows(&[(b"\x09short", 1)])).is_err());
+    }
+
+    #[test]
+    fn parts_of_values_are_not_taken_while_a_member_does_not_know_them() {
+        let batch = &batches(rows(&[(b"\x01w\0photo", 0), (b"\x01w\x0f\x03\0photo", 20)])).unwrap()[0];
+        assert_eq!([6, 7].map(|level| is_known(batch, Level(level)).is_ok()), [false, true]);
     }
 }

@@ -294,7 +294,7 @@ impl View {
         self.objects_left = state.level_5.objects_left.clone();
         self.movable = state.level_5.movable.keys().cloned().collect();
         self.paused = state.level_6.paused.clone();
-        self.messages_retained_until = state.level_7.messages_retained_until;
+        self.messages_retained_until = state.messages_retained_until();
         self.secrets = Arc::new(secrets.clone());
         self.erasures = Arc::new(state.level_3.erasures.clone());
         self.restores = state.level_4.restores.clone();

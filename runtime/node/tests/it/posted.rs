@@ -202,14 +202,21 @@ async fn messages_that_have_arrived_are_kept_as_long_as_a_backup_is_made() {
     let world = World::start(2).await;
     let client = world.client(0);
     assert_eq!(deploy(&client, "w", "object", &[]).await, 200);
-    world.change(|view| view.messages_retained_until = u64::MAX);
+    let backup = async |method, number: u8| {
+        let reply = client.admin(method, &format!("/v1/admin/backup/messages?backup={number}"), b"").await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    };
+    world.server(0).router.time.known().await;
+    for (method, number) in [("POST", 1), ("POST", 2), ("DELETE", 2)] {
+        backup(method, number).await;
+    }
     let keys = [key_of(&world, 0), key_of(&world, 1)];
     call(&client, &keys[0], "chain", &format!("{} 20", keys[1])).await;
     until("they have arrived and are kept", || {
         rows(&world, "w", OUTBOX) == 0 && rows(&world, "w", RETAINED) == 20
     })
     .await;
-    world.change(|view| view.messages_retained_until = 1);
+    backup("DELETE", 1).await;
     until("they are let go", || rows(&world, "w", RETAINED) == 0).await;
     let lines: String = (1..=20).map(|line| format!("{line}\n")).collect();
     answers(&client, ("w", &keys[1]), "notes", &lines).await;

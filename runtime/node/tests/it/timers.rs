@@ -4,9 +4,13 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use shardloom::server::state::ShardState;
+use shardloom_control::ControlCommand;
+use shardloom_control::restores::RestoreChange;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DUE, GIVEN_UP};
+use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
+use shardloom_protocol::kept::KeptName;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;
@@ -345,4 +349,20 @@ async fn a_timer_that_may_send_requests_waits_for_the_commit_of_the_call_that_ha
         state.commit();
     });
     total(&client, "a", "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_state_is_paused_however_it_is_deployed_until_it_is_deleted() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    let step = |change| world.write(ControlCommand::Restore(Box::new(change)));
+    step(RestoreChange::Begin { backup: Digest([1; 32]) });
+    let restore = world.view(0).applied;
+    step(RestoreChange::Name { restore, name: "w".into(), kept: KeptName::Rows });
+    step(RestoreChange::End { restore });
+    for (is_paused, undeploy) in [(true, "w"), (true, "w?delete_state=true"), (false, "w")] {
+        deploy(&client, "object").await;
+        assert_eq!(client.admin("GET", "/v1/workloads/w/timers", b"").await.json()["is_paused"], is_paused);
+        assert_eq!(client.admin("DELETE", &format!("/v1/workloads/{undeploy}"), b"").await.status, 200);
+    }
 }

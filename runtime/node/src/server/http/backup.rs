@@ -9,9 +9,9 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
-use shardloom_api::backup::{Kept, Retained};
-use shardloom_control::ControlCommand;
-use shardloom_control::operations::RetainMessages;
+use shardloom_api::backup::{BackupQuery, Kept, Retained};
+use shardloom_control::operations::{RetainForBackup, RetainMessages};
+use shardloom_control::{ControlCommand, Level};
 use shardloom_protocol::peer::ShardPart;
 use shardloom_sharding::ids::ShardId;
 
@@ -24,6 +24,8 @@ use crate::server::problem::{Code, Problem};
 
 /// For how long messages are kept for a backup that does not ask again, in milliseconds: longer than it reads one shard.
 const RETAINED_MS: u64 = 15 * 60 * 1000;
+/// The level of formats from which on backups are told apart.
+const NAMED_SINCE: Level = Level(9);
 
 /// `GET /v1/admin/backup/names`
 pub async fn names(server: Arc<NodeServer>, _: Asked) -> Result<BTreeMap<String, Kept>, Problem> {
@@ -40,14 +42,31 @@ pub async fn deletions(server: Arc<NodeServer>, _: Asked) -> Result<BTreeMap<Str
 }
 
 /// `POST /v1/admin/backup/messages`
-pub async fn retain(server: Arc<NodeServer>, asked: Asked) -> Result<Retained, Problem> {
+pub async fn retain(server: Arc<NodeServer>, asked: Asked<BackupQuery>) -> Result<Retained, Problem> {
     // Below that level there are none.
     if let Some(now) = server.router.time.now().filter(|_| server.fabric.view().formats >= MESSAGES_SINCE) {
         let until = now.saturating_add(RETAINED_MS);
-        write_everywhere(&server, &asked.by, ControlCommand::RetainMessages(RetainMessages { until }))
-            .await?;
+        let command = match named(&server, &asked) {
+            Some(backup) => ControlCommand::RetainForBackup(RetainForBackup { backup, until: Some(until) }),
+            None => ControlCommand::RetainMessages(RetainMessages { until }),
+        };
+        write_everywhere(&server, &asked.by, command).await?;
     }
     Ok(Retained {})
+}
+
+/// `DELETE /v1/admin/backup/messages`
+pub async fn release(server: Arc<NodeServer>, asked: Asked<BackupQuery>) -> Result<Retained, Problem> {
+    if let Some(backup) = named(&server, &asked) {
+        let ended = ControlCommand::RetainForBackup(RetainForBackup { backup, until: None });
+        write_everywhere(&server, &asked.by, ended).await?;
+    }
+    Ok(Retained {})
+}
+
+/// The backup that asks, where the control log can tell it from others.
+fn named(server: &NodeServer, asked: &Asked<BackupQuery>) -> Option<u64> {
+    asked.query.backup.filter(|_| server.fabric.view().formats >= NAMED_SINCE)
 }
 
 /// `GET /v1/admin/backup/shards/{shard}`: a body that breaks off is not whole, and says so by its missing

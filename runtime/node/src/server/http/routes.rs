@@ -180,6 +180,7 @@ fn backups(table: Table) -> Table {
         .answer(&api::backup::NAMES, backup::names)
         .answer(&api::backup::DELETIONS, backup::deletions)
         .answer(&api::backup::RETAIN, backup::retain)
+        .answer(&api::backup::RELEASE, backup::release)
         .serve(&api::backup::SHARD, backup::read)
         .answer(&api::restore::SHOW, restore::show)
         .answer(&api::restore::BEGIN, restore::begin)

@@ -1,0 +1,30 @@
+//! What the control state has gained from level 9 on, as snapshots hold it: sections of name, length and bytes.
+//!
+//! A section that is missing has its default. So a new part of the state is one line in each function here.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use shardloom_control::ControlState;
+
+/// The bytes of each section, by its name.
+pub(super) type Sections = BTreeMap<String, Vec<u8>>;
+
+/// The sections of a state.
+pub(super) fn of(control: &ControlState) -> Result<Sections, postcard::Error> {
+    Ok(Sections::from([
+        ("backups".to_owned(), postcard::to_stdvec(&control.backups)?),
+        ("token-limits".to_owned(), postcard::to_stdvec(&control.access.limits())?),
+    ]))
+}
+
+/// Puts them back into a state.
+pub(super) fn read(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
+    control.backups = section(sections, "backups")?;
+    control.access.limit(section(sections, "token-limits")?);
+    Ok(())
+}
+
+fn section<T: DeserializeOwned + Default>(sections: &Sections, name: &str) -> Result<T, postcard::Error> {
+    sections.get(name).map_or_else(|| Ok(T::default()), |bytes| postcard::from_bytes(bytes))
+}
