@@ -32,6 +32,8 @@ pub(crate) struct Transaction {
     set_bytes: u64,
     /// The part that stays in one entry of the log: keys, timers and messages.
     entry_bytes: u64,
+    /// What it has reserved of the quota.
+    reserved_bytes: u64,
     /// Writes and removals so far, including repeated ones.
     writes: u64,
 }
@@ -110,6 +112,7 @@ impl Transaction {
             batch_bytes: 0,
             set_bytes: 0,
             entry_bytes: 0,
+            reserved_bytes: 0,
             writes: 0,
         }
     }
@@ -250,8 +253,11 @@ impl Transaction {
     /// Near the quota the size of each replaced row is looked up, once. A state that is over its quota,
     /// because that was lowered, accepts writes that do not make it larger.
     fn fits(&mut self, key: &Bytes, set_bytes: u64) -> Result<bool, StateError> {
-        let held = self.view.bytes();
-        if held.saturating_add(set_bytes) <= self.bounds.state_bytes {
+        // In this order: a call beside this one gives its bytes back after they are written.
+        let beside = self.view.reserve(set_bytes);
+        let room = self.bounds.state_bytes.saturating_sub(self.view.bytes()).saturating_sub(beside);
+        if set_bytes <= room {
+            self.reserved_bytes = set_bytes;
             return Ok(true);
         }
         let mut replaced = match self.changes.get(key) {
@@ -264,8 +270,12 @@ impl Transaction {
                 None => *change.replaced_bytes.insert(row_bytes(&*self.view, key)?),
             };
         }
-        let after = held.saturating_sub(replaced).saturating_add(set_bytes);
-        Ok(after <= self.bounds.state_bytes.max(held))
+        let growth = set_bytes.saturating_sub(replaced);
+        if growth <= room {
+            self.reserved_bytes = growth;
+        }
+        self.view.reserve(self.reserved_bytes);
+        Ok(growth <= room)
     }
 
     /// Reads rows in order, the call's own writes included, from `start` and before `end`; at most

@@ -8,6 +8,7 @@
 //! `0x10 | key | 0x01`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use shardloom_protocol::workload::StateScope;
@@ -73,12 +74,24 @@ fn row_of(prefix: &[u8], key: &[u8]) -> Vec<u8> {
 pub struct ObjectState {
     workload: Arc<dyn StateView>,
     prefix: Bytes,
+    /// Bytes that all calls under way have reserved, and those of this one.
+    reserved_by_all: Arc<AtomicU64>,
+    reserved: AtomicU64,
 }
 
 impl ObjectState {
     /// The part of the object of this key.
     pub fn new(workload: Arc<dyn StateView>, object: &str) -> ObjectState {
-        ObjectState { workload, prefix: prefix(object) }
+        ObjectState::beside(workload, object, Arc::default())
+    }
+
+    /// The same for a call that shares the quota with others, and this count of what they have reserved.
+    pub fn beside(
+        workload: Arc<dyn StateView>,
+        object: &str,
+        reserved_by_all: Arc<AtomicU64>,
+    ) -> ObjectState {
+        ObjectState { workload, prefix: prefix(object), reserved_by_all, reserved: AtomicU64::new(0) }
     }
 
     fn placed(&self, key: &[u8]) -> Vec<u8> {
@@ -147,6 +160,17 @@ impl StateView for ObjectState {
 
     fn bytes(&self) -> u64 {
         self.workload.bytes()
+    }
+
+    fn reserve(&self, bytes: u64) -> u64 {
+        let before = self.reserved.swap(bytes, Ordering::Relaxed);
+        self.reserved_by_all.fetch_add(bytes.wrapping_sub(before), Ordering::AcqRel) - before
+    }
+}
+
+impl Drop for ObjectState {
+    fn drop(&mut self) {
+        self.reserve(0);
     }
 }
 

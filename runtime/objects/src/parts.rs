@@ -24,8 +24,12 @@ pub const PART_BYTES: usize = 48 << 10;
 /// Bytes of keys and values that a call's own batch has at most before values of it are divided. The log takes 1 MiB; the rest
 /// is for the reply, and for rows that the server adds.
 pub const UNDIVIDED_BYTES_MAX: usize = 896 << 10;
-/// A smaller value is not divided: the rows that name its parts would take more room in the batch than it does.
-const DIVIDED_BYTES_MIN: usize = 1 << 10;
+/// What the rows that name a value's parts take in the call's batch, beside its key once more. A value that is no
+/// larger is not divided.
+const NAMING_BYTES: usize = 64;
+/// Bytes of parts in one batch. The next one follows when it is committed: so whoever writes something small waits
+/// for this much at most.
+const BATCH_BYTES: usize = 2 * PART_BYTES;
 
 const PART: u8 = 2;
 const NAMED: u8 = 3;
@@ -164,6 +168,18 @@ pub fn fit(writes: &[Write], bytes_max: usize) -> bool {
         && writes.iter().all(|write| !is_value(&write.key) || value_bytes(write) <= PART_BYTES)
 }
 
+/// The next batch of rows that write parts, or remove them.
+pub fn next_batch(rows: &mut impl Iterator<Item = Write>) -> Option<Vec<Write>> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while bytes < BATCH_BYTES
+        && let Some(row) = rows.next()
+    {
+        bytes += row.key.len() + value_bytes(&row);
+        batch.push(row);
+    }
+    Some(batch).filter(|batch| !batch.is_empty())
+}
+
 fn value_bytes(write: &Write) -> usize {
     write.value.as_ref().map_or(0, Bytes::len)
 }
@@ -190,9 +206,11 @@ pub fn divide(
         }
     }
     let mut values = Vec::new();
-    let mut left = bytes_of(&writes);
+    let mut left = bytes_of(&writes) + names.keys().map(|name| name.len() + NAMING_BYTES).sum::<usize>();
     let mut largest: Vec<usize> = (0..writes.len())
-        .filter(|at| is_value(&writes[*at].key) && value_bytes(&writes[*at]) >= DIVIDED_BYTES_MIN)
+        .filter(|at| {
+            is_value(&writes[*at].key) && value_bytes(&writes[*at]) > writes[*at].key.len() + NAMING_BYTES
+        })
         .collect();
     largest.sort_by_key(|at| std::cmp::Reverse(value_bytes(&writes[*at])));
     for at in largest {
@@ -204,7 +222,7 @@ pub fn divide(
         let Some(value) = write.value.replace(Bytes::new()) else { continue };
         let parts = Parts::new(ids()?, bytes);
         let name = [&parts.id[..], &(bytes as u32).to_be_bytes()].concat();
-        left = left - bytes + write.key.len() + name.len() + parts.nameless().len();
+        left = left - bytes + write.key.len() + NAMING_BYTES;
         names.insert(name_of(&write.key), Some(Bytes::from(name)));
         values.push((parts, value));
     }
@@ -331,5 +349,15 @@ mod tests {
         assert!(fit(&writes, UNDIVIDED_BYTES_MAX));
         let divided = divide(&read(&Rows::new()), writes.to_vec(), || unreachable!()).unwrap();
         assert_eq!((divided.writes, divided.values, divided.replaced), (writes.to_vec(), vec![], vec![]));
+    }
+
+    #[test]
+    fn a_thousand_values_fit_whatever_their_size_is() {
+        for bytes in [100, 850, 1_000, 1_100, 8_000] {
+            let row =
+                |number| Write { key: format!("\0{number:050}").into(), value: Some(vec![0; bytes].into()) };
+            let divided = divide(&read(&Rows::new()), (0..1_000).map(row).collect(), || Ok([0; ID_BYTES]));
+            assert!(fit(&divided.unwrap().writes, UNDIVIDED_BYTES_MAX), "{bytes}");
+        }
     }
 }

@@ -22,6 +22,7 @@
 //! monotonic clock, from one kept reply to the next; what lies between two owners is not counted. So none is
 //! forgotten too early, whatever wall clocks say.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,6 +53,8 @@ const FORGOTTEN_AT_ONCE: usize = 4;
 /// The largest reply that is kept, in bytes: one row of the state. Of a larger one only is kept that it was given.
 const REPLY_BYTES_MAX: usize = 32 << 10;
 
+/// The first bytes of all these rows.
+pub const KINDS: Range<u8> = RECORD..CLOCK + 1;
 const RECORD: u8 = Kind::Reply as u8;
 const ORDER: u8 = Kind::ReplyOrder as u8;
 const COUNT: u8 = Kind::ReplyCount as u8;

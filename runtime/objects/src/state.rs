@@ -54,6 +54,12 @@ pub trait StateView: Send + Sync {
     /// Bytes of all keys and values together, for the quota. Every write asks for it, so it must be available
     /// at once.
     fn bytes(&self) -> u64;
+
+    /// Sets by how many bytes this call may make the state larger, for as long as the view is kept. Says by
+    /// how many the calls beside it may.
+    fn reserve(&self, _bytes: u64) -> u64 {
+        0
+    }
 }
 
 /// The state could not be read: a fault of this node, not of the guest.

@@ -1,12 +1,14 @@
 //! What calls ask of a shard's state: the seam between the shard tasks and the cluster's replicated logs.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use shardloom_cluster::shards::state::Earlier;
-use shardloom_host::{StateError, StateView};
+use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::{replies, rows};
 use shardloom_protocol::batch::WriteBatch;
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::{Position, Tail};
@@ -149,12 +151,61 @@ impl From<StateError> for NotWritten {
 pub struct WorkloadState {
     rows: Arc<dyn ShardState>,
     namespace: Arc<str>,
+    /// Bytes of kept replies, once they are counted: they are the host's, and no part of the quota.
+    replies_bytes: OnceLock<AtomicI64>,
 }
+
+/// Rows, and their bytes, that are counted before others get the thread.
+const COUNTED_AT_ONCE: (usize, usize) = (500, 1 << 20);
 
 impl WorkloadState {
     /// The part under `namespace`.
     pub fn new(rows: Arc<dyn ShardState>, namespace: Arc<str>) -> WorkloadState {
-        WorkloadState { rows, namespace }
+        WorkloadState { rows, namespace, replies_bytes: OnceLock::new() }
+    }
+
+    /// Whether [`StateView::bytes`] leaves kept replies out.
+    pub fn has_counted_replies(&self) -> bool {
+        self.replies_bytes.get().is_some()
+    }
+
+    /// Has it do so. Nobody may change them meanwhile.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub async fn count_replies(&self) -> Result<(), StateError> {
+        let (mut bytes, mut start) = (0, Bytes::from_static(&[replies::KINDS.start]));
+        while !self.has_counted_replies() {
+            let page =
+                self.scan_keys(&start, Some(&[replies::KINDS.end]), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?;
+            bytes += page.iter().map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
+            match page.last() {
+                Some((last, _)) => start = rows::after(last),
+                None => drop(self.replies_bytes.set(AtomicI64::new(bytes))),
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// By how many bytes these changes of kept replies, each of another row, raise that count.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn growth_of_replies(&self, writes: &[Write]) -> Result<i64, StateError> {
+        let mut growth = 0;
+        for Write { key, value } in writes.iter().filter(|_| self.has_counted_replies()) {
+            let bytes = |value: Option<&Bytes>| value.map_or(0, |value| (key.len() + value.len()) as i64);
+            growth += bytes(value.as_ref()) - bytes(self.get(key)?.as_ref());
+        }
+        Ok(growth)
+    }
+
+    /// Notes that they are written.
+    pub fn note_replies(&self, growth: i64) {
+        if let Some(bytes) = self.replies_bytes.get() {
+            bytes.fetch_add(growth, Ordering::Relaxed);
+        }
     }
 }
 
@@ -207,6 +258,7 @@ impl StateView for WorkloadState {
     }
 
     fn bytes(&self) -> u64 {
-        self.rows.bytes(&self.namespace)
+        let replies = self.replies_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
+        self.rows.bytes(&self.namespace).saturating_add_signed(-replies)
     }
 }

@@ -4,9 +4,13 @@ use std::time::Duration;
 
 use serde_json::json;
 use shardloom::server::state::ShardState;
-use shardloom_objects::expiry::EXPIRY;
+use shardloom_objects::Write;
+use shardloom_objects::expiring::with_expiry;
+use shardloom_objects::expiry::{EXPIRY, of_value};
 use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::memory::Rows;
 use shardloom_objects::timers::DUE;
+use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::sleep;
 
@@ -86,4 +90,23 @@ async fn values_of_a_key_that_nobody_calls_any_more_leave_nothing() {
         state.scan("w", &[0x10], Some(&[0x11]), 1, 0).unwrap().is_empty() && own_rows(&world, "a") == 0
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_with_long_keys_that_expire_together_go_in_batches_that_the_log_takes() {
+    let world = World::start(1).await;
+    let (client, state) = (world.client(0), world.state(shard_of_str("a", SHARDS)));
+    deploy(&client, "shard").await;
+    let mut writes = Vec::new();
+    for key in (0..450).map(|number| format!("\0{number:01000}")) {
+        writes
+            .push(Write { key: of_value(key.as_bytes()), value: Some(1_u64.to_be_bytes().to_vec().into()) });
+        writes.push(Write { key: key.into(), value: Some("v".into()) });
+    }
+    let rows = with_expiry(&Rows::default(), writes).unwrap();
+    let changes = rows.into_iter().map(|Write { key, value }| Change { key, value }).collect();
+    let batch = WriteBatch { request: 0, workload: "w".to_owned(), changes, reply: None, idempotency: None };
+    state.write(&batch).await.unwrap();
+    assert_eq!(call(&client, "a", "kept", &format!("{:01000}", 449)).await, "-");
+    assert!(batch.encoded_bytes() > 1 << 20 && state.writes() > 2, "their keys fill more than one batch");
 }

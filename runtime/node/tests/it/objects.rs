@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use crate::client::{Client, Reply, key_of};
 use crate::guests::guest;
 use crate::state::TestState;
+use crate::views::commit;
 use crate::waiting::until;
 use crate::world::{SHARDS, World};
 
@@ -288,4 +289,60 @@ async fn calls_that_write_nothing_run_beside_each_other_and_one_that_does_is_ref
     };
     tokio::join!(add, futures::future::join_all((0..6).map(read)));
     assert_eq!(client.call("w", "a", "notes", b"").await.text(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_side_by_side_keep_no_more_than_the_quota_together() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    let small = json!({ "state_scope": "object", "limits": { "state_bytes": 10_000 } });
+    assert_eq!(put(&client, "w", "scripted", small).await.status, 200);
+    let (tenants, state) = (tenants(), world.state(ShardId(0)));
+    client.call("w", &tenants[0], "", b"set-bytes v 9000\nfail").await;
+    let go_on = state.delay_next_write();
+    let (first, second) = tokio::join!(script(&client, &tenants[0], "set-bytes v 9000"), async {
+        until("the first call is about to write", || state.is_delaying()).await;
+        let second = script(&client, &tenants[1], "set-bytes v 9000\nset-bytes v 400").await;
+        let _ = go_on.send(());
+        second
+    });
+    assert_eq!((first.as_str(), second.as_str()), ("ok", "quota-exceeded\nok"));
+    assert_eq!(script(&client, &tenants[2], "set-bytes v 400").await, "ok");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kept_replies_take_nothing_of_the_quota_at_this_owner_or_the_next() {
+    let world = World::start(2).await;
+    let client = world.client(0);
+    let small = json!({ "state_scope": "object", "limits": { "state_bytes": 1_000 } });
+    assert_eq!(put(&client, "w", "scripted", small).await.status, 200);
+    let key = &tenants()[0];
+    for number in 0..50 {
+        let headers = [("idempotency-key", &*number.to_string())];
+        assert_eq!(client.call_with("w", key, "", &headers, b"set a 1").await.text(), "ok\n");
+    }
+    for owner in [1, 0] {
+        let tried = script(&client, key, "set-bytes v 1000\nset-bytes v 900\ndelete v").await;
+        assert_eq!(tried, "quota-exceeded\nok\nok");
+        world.change(|view| commit(view, owner, [ShardId(0)]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_waits_for_a_call_that_began_before_any_method_was_read_only() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    deploy(&client, "w", "scripted", "object").await;
+    let (key, state) = (&tenants()[0], world.state(ShardId(0)));
+    let go_on = state.delay_next_write();
+    tokio::join!(script(&client, key, "set a 1"), async {
+        until("the call is about to write", || state.is_delaying()).await;
+        let reading = json!({ "state_scope": "object", "read_only": ["get"] });
+        assert_eq!(put(&client, "w", "scripted", reading).await.status, 200);
+        let (read, ()) = tokio::join!(client.call("w", key, "get", b"get a"), async {
+            until("the read waits", || world.server(0).metrics.queue_depth.get() == 1).await;
+            let _ = go_on.send(());
+        });
+        assert_eq!(read.text(), "1\n");
+    });
 }

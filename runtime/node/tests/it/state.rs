@@ -8,7 +8,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use shardloom::server::state::{FrozenShard, MayWrite, NotWritten, ShardState};
 use shardloom_cluster::shards::state::Earlier;
-use shardloom_host::StateError;
+use shardloom_host::{StateError, StateView};
+use shardloom_objects::memory::Rows;
 use shardloom_protocol::batch::WriteBatch;
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::{Epoch, Position, Tail};
@@ -121,12 +122,13 @@ impl ShardState for TestState {
         start: &[u8],
         end: Option<&[u8]>,
         rows: usize,
-        _bytes: usize,
+        bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let log = self.log.lock().unwrap();
         let inside = |key: &Bytes| key[..] >= *start && end.is_none_or(|end| key[..] < *end);
         let found = log.rows.iter().filter(|((owner, key), _)| owner == workload && inside(key));
-        Ok(found.take(rows).map(|((_, key), value)| (key.clone(), value.clone())).collect())
+        let found = found.take(rows).map(|((_, key), value)| (key.clone(), value.clone()));
+        Rows(found.collect()).scan(start, end, rows, bytes)
     }
 
     fn bytes(&self, workload: &str) -> u64 {

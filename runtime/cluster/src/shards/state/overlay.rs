@@ -23,6 +23,8 @@ pub(crate) struct Overlay {
     sizes: BTreeMap<String, u64>,
     /// Where the newest batch of each workload stands, of those that came through here.
     written: BTreeMap<String, Position>,
+    /// The newest write that has left for the database.
+    forgotten: Position,
     /// The calls that somebody may ask for.
     pub(crate) recent: RecentCalls,
 }
@@ -32,7 +34,7 @@ impl Overlay {
     pub(crate) fn above(meta: ShardMeta, requests: RequestMemory) -> Overlay {
         let recent = RecentCalls::after(requests);
         let (rows, order, written) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
-        Overlay { rows, order, sizes: meta.bytes, written, recent }
+        Overlay { rows, order, sizes: meta.bytes, written, forgotten: Position(0), recent }
     }
 
     /// Puts a batch on top.
@@ -61,6 +63,15 @@ impl Overlay {
     /// Where the newest batch of a workload stands that came through here; 0 if none has.
     pub(crate) fn written(&self, workload: &str) -> Position {
         self.written.get(workload).copied().unwrap_or_default()
+    }
+
+    /// Whether any row that a batch changes may have been written after this position.
+    pub(crate) fn has_changed(&self, batch: &WriteBatch, since: Position) -> bool {
+        let is_newer = |change: &Change| {
+            self.rows.get(&state_key(&batch.workload, &change.key)).is_some_and(|(at, _)| *at > since)
+        };
+        self.written(&batch.workload) > since
+            && (self.forgotten > since || batch.changes.iter().any(is_newer))
     }
 
     /// The value of a key; outer none where the database knows.
@@ -113,6 +124,7 @@ impl Overlay {
                 self.order.shrink_to(ORDER_KEPT);
                 return true;
             };
+            self.forgotten = position;
             if self.rows.get(&key).is_some_and(|(newest, _)| *newest == position) {
                 self.rows.remove(&key);
             }
@@ -178,5 +190,16 @@ mod tests {
         let (start, end) = span("w", b"b", Some(b"c"));
         assert_eq!(keys(overlay.page(&start, &end, 9)), ["b"]);
         assert!(overlay.page(&end, &start, 9).is_empty());
+    }
+
+    #[test]
+    fn a_batch_is_overtaken_by_writes_of_its_own_rows_alone() {
+        let mut overlay = Overlay::above(ShardMeta::default(), RequestMemory::default());
+        let own = batch("w", "a", Some("1"));
+        overlay.write(Position(1), &own, 2);
+        overlay.write(Position(2), &batch("w", "b", Some("1")), 2);
+        assert_eq!([0, 1].map(|since| overlay.has_changed(&own, Position(since))), [true, false]);
+        overlay.flushed(Position(1), 10);
+        assert_eq!([0, 1].map(|since| overlay.has_changed(&own, Position(since))), [true, false]);
     }
 }

@@ -220,7 +220,7 @@ impl ServedState {
         }
         let permit = self.submit.reserve().await.map_err(|_| NotWritten::NotServed)?;
         loop {
-            let written = self.top().overlay.written(&batch.workload);
+            let seen = self.last();
             let growth = self.growth(batch)?;
             let submission = self.submission(batch, growth)?;
             let mut top = self.served_top().map_err(|_| NotWritten::NotServed)?;
@@ -228,7 +228,7 @@ impl ServedState {
                 return Err(NotWritten::Overtaken);
             }
             // Else the growth is against rows that are others by now: it is looked up again.
-            if top.overlay.written(&batch.workload) == written {
+            if !top.overlay.has_changed(batch, seen) {
                 let position = top.add(batch, growth);
                 // Under the lock, so that the log gets the batches in the order of their numbers.
                 permit.send(submission);

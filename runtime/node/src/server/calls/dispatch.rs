@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use shardloom_protocol::call::Executed;
-use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::tasks::TaskName;
 use tokio::sync::oneshot;
@@ -50,11 +49,10 @@ pub async fn dispatch(
         exchange: taken.exchange.clone(),
         room: taken.room.clone(),
     }));
-    let (object, reader) = slots.objects().used_by(workload, taken).unzip();
-    let name = match workload.spec.state_scope {
-        _ if taken.errand.arrives() => TaskName::arrivals(&workload.name),
-        StateScope::Shard => TaskName::workload(&workload.name),
-        StateScope::Object => reader.unwrap_or_else(|| TaskName::object(&workload.name, &taken.request.key)),
+    let (object, name) = match slots.objects().used_by(workload, taken) {
+        Some((object, name)) => (Some(object), name),
+        None if taken.errand.arrives() => (None, TaskName::arrivals(&workload.name)),
+        None => (None, TaskName::workload(&workload.name)),
     };
     let job = Job {
         permit,

@@ -1,12 +1,14 @@
 //! The states that calls of one shard run on: of each workload one under an epoch, whichever task runs the call.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use shardloom_host::{Setting, StateError, StateView};
 use shardloom_objects::expiry::{self, EXPIRY};
+use shardloom_objects::object::ObjectState;
 use shardloom_objects::parts::{Parts, all_nameless, names_of};
+use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::MutexGuard;
 
@@ -30,7 +32,9 @@ pub struct Opened {
     /// Where the workload's rows are in it.
     pub namespace: Arc<str>,
     /// These rows, as a guest sees them.
-    pub view: Arc<dyn StateView>,
+    pub view: Arc<WorkloadState>,
+    /// Bytes of the quota that calls under way have reserved.
+    reserved: Arc<AtomicU64>,
     /// When the workload's state was last deleted.
     erased: u64,
     /// Whether the workload's size was counted.
@@ -76,12 +80,30 @@ impl Opened {
         self.epoch == epoch && self.erased == view.erasures.last(workload)
     }
 
+    /// What one call for this key sees.
+    pub fn view_of(&self, scope: StateScope, key: &str) -> Arc<dyn StateView> {
+        let all = Arc::clone(&self.view);
+        match scope {
+            StateScope::Shard => all,
+            StateScope::Object => Arc::new(ObjectState::beside(all, key, Arc::clone(&self.reserved))),
+        }
+    }
+
     /// Has the size counted, once, where it is recorded so large that the guest may be refused to write: builds
-    /// whose calls overlapped have recorded more than there is.
+    /// whose calls overlapped have recorded more than there is, and kept replies are no part of the quota.
     pub async fn count_near_quota(&self, workload: &Workload) {
         let limits = guests::limits(&workload.spec.limits);
         let bytes = self.state.bytes(&self.namespace).saturating_add(limits.batch_bytes);
-        if bytes <= limits.state_bytes || self.counted.swap(true, Ordering::Relaxed) {
+        if bytes <= limits.state_bytes {
+            return;
+        }
+        if !self.view.has_counted_replies() {
+            let _shared = self.shared_rows().await;
+            if let Err(error) = self.view.count_replies().await {
+                tracing::debug!(workload = workload.name, %error, "kept replies were not counted");
+            }
+        }
+        if self.counted.swap(true, Ordering::Relaxed) {
             return;
         }
         if let Err(error) = self.state.recount(&self.namespace).await {
@@ -196,6 +218,7 @@ impl OpenedStates {
             state,
             namespace,
             erased,
+            reserved: Arc::default(),
             counted: AtomicBool::new(false),
             shared: tokio::sync::Mutex::new(SharedRows::begin()),
             awaited: Mutex::default(),

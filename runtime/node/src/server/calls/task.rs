@@ -20,8 +20,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::Earlier;
-use shardloom_host::{StateError, StateView};
-use shardloom_objects::object::{ObjectState, placed};
+use shardloom_host::StateError;
+use shardloom_objects::object::placed;
 use shardloom_objects::replies::Idempotent;
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::workload::StateScope;
@@ -291,12 +291,9 @@ impl ShardTask {
     ) -> Ended {
         let nothing = |outcome, upto| Ended { outcome, wrote: Wrote::Nothing, upto };
         let state = &*opened.state;
-        let view = match workload.spec.state_scope {
-            StateScope::Shard => Arc::clone(&opened.view),
-            StateScope::Object => {
-                Arc::new(ObjectState::new(Arc::clone(&opened.view), &needs.request.key)) as Arc<dyn StateView>
-            }
-        };
+        let view = opened.view_of(workload.spec.state_scope, &needs.request.key);
+        // What the guest reserves of the quota stays reserved until it is written.
+        let _reserved = Arc::clone(&view);
         let run = Run::new(Arc::clone(workload), needs.errand.way(&needs.request), needs.request.called());
         let allowed = allow(&needs.by, run, &seen.access);
         let request = match &allowed {
@@ -398,7 +395,7 @@ impl ShardTask {
                 ))
             }
             Ok(Ok(_)) if is_dropped => Ok(Wrote::Nothing),
-            Ok(Ok(_)) if !writes.is_empty() && job.object.as_ref().is_some_and(|object| object.is_read) => {
+            Ok(Ok(_)) if !writes.is_empty() && job.object.as_ref().is_some_and(|object| object.is_read()) => {
                 let method = &needs.request.method;
                 Err(NotWritten::TooLarge(format!(
                     "{method:?} writes, and was deployed with --read-only {method}"

@@ -1,7 +1,7 @@
 //! Writes what a call has changed. Of large values the parts go first, in batches that leave room in the log for others (rule 38).
 
-use shardloom_host::{Limits, StateError, Write};
-use shardloom_objects::parts::{Divided, PART_BYTES, Parts, UNDIVIDED_BYTES_MAX, divide, fit};
+use shardloom_host::{Limits, StateError, StateView};
+use shardloom_objects::parts::{Divided, PART_BYTES, Parts, UNDIVIDED_BYTES_MAX, divide, fit, next_batch};
 use shardloom_objects::rows::Kind;
 use shardloom_sharding::ids::Position;
 use tokio::time::timeout_at;
@@ -10,10 +10,6 @@ use super::submitting::{submit, to_log};
 use super::writing::{Changes, write_undivided};
 use super::{GuestReply, Job, Opened, TaskContext, Wrote};
 use crate::server::state::NotWritten;
-
-/// Parts in one batch. The next one follows when it is committed: so whoever writes something small waits for this much at
-/// most.
-const PARTS_TOGETHER: usize = 2;
 
 /// Writes what a call has changed, with its reply.
 pub(super) async fn write(
@@ -54,11 +50,7 @@ async fn write_divided(
     }
     let mut rows = values.iter().flat_map(|(parts, value)| parts.rows(value));
     let written = async {
-        loop {
-            let next: Vec<Write> = rows.by_ref().take(PARTS_TOGETHER).collect();
-            if next.is_empty() {
-                break;
-            }
+        while let Some(next) = next_batch(&mut rows) {
             submit(context, job, opened, to_log(next), None).await?;
             committed(job, opened, opened.state.last()).await?;
         }
@@ -71,8 +63,9 @@ async fn write_divided(
 
 /// Removes parts that no value names. What is left if that fails goes when the next epoch begins.
 pub(super) async fn remove(context: &TaskContext, job: &Job, opened: &Opened, parts: &[Parts]) {
-    for parts in parts {
-        if let Err(error) = submit(context, job, opened, to_log(parts.removal()), None).await {
+    let mut rows = parts.iter().flat_map(Parts::removal);
+    while let Some(next) = next_batch(&mut rows) {
+        if let Err(error) = submit(context, job, opened, to_log(next), None).await {
             tracing::debug!(shard = %opened.shard, %error, "parts of a value are left");
             return;
         }

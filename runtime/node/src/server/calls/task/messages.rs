@@ -85,6 +85,7 @@ impl ShardTask {
             let written = Err(NotWritten::Busy(words.into()));
             return self.ended(workload, written, Ok(Ok(reply)), at, opened.state.last());
         };
+        opened.count_near_quota(workload).await;
         let state_bytes_max = guests::limits(&workload.spec.limits).state_bytes;
         let changes = Changes {
             idempotent,

@@ -76,10 +76,12 @@ async fn write_shared(
         writes.extend(change(&*opened.view, shared)?);
     }
     let mut changes = indexed(opened, writes)?;
-    let served = shared.uncounted.elapsed();
+    let (served, mut growth) = (shared.uncounted.elapsed(), 0);
     if let Some(call) = &idempotent {
         let state_bytes_max = guests::limits(&job.workload.spec.limits).state_bytes;
-        changes.extend(call.changes(&*opened.view, state_bytes_max, (version, reply), served)?);
+        let kept = call.changes(&*opened.view, state_bytes_max, (version, reply), served)?;
+        growth = opened.view.growth_of_replies(&kept)?;
+        changes.extend(kept);
     }
     if changes.is_empty() {
         return Ok(Wrote::Nothing);
@@ -87,6 +89,7 @@ async fn write_shared(
     submit(context, job, opened, to_log(changes), Some(to_keep(reply))).await?;
     if idempotent.is_some() {
         shared.uncounted += served;
+        opened.view.note_replies(growth);
     }
     Ok(Wrote::Something)
 }
