@@ -40,7 +40,7 @@ use super::endings::Endings;
 use super::fabric::Fabric;
 use super::http::connection::Carrier;
 use super::http::early;
-use super::http::routes::{Door, routes};
+use super::http::routes;
 use super::meeting::Discovered;
 use super::metrics::Metrics;
 use super::node_name;
@@ -113,7 +113,7 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
     let server =
         NodeServer::new(fabric.clone(), host, metrics.clone(), config.limits.clone(), config.timings.clone());
     let _ = server.http.set(config.http.clone());
-    let routes = routes(server.clone(), Door::Clients);
+    let routes = Router::new().fallback_service(routes::for_clients(&server));
     server.moments.open(config.data.join(MOMENTS_FILE));
     let keys = config.data.join(SECRET_KEYS_FILE);
     server.guests.secrets().keys().open(keys.clone()).with_context(|| keys.display().to_string())?;

@@ -8,7 +8,6 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderValue, Request, Response, Version, header};
 use axum::serve::Listener;
@@ -87,8 +86,27 @@ pub struct Bounds {
     pub carrier: Carrier,
 }
 
+/// What answers the requests of a listener.
+pub trait Routes:
+    Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
+    + Clone
+    + Unpin
+    + Send
+    + 'static
+{
+}
+
+impl<S> Routes for S where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
+        + Clone
+        + Unpin
+        + Send
+        + 'static
+{
+}
+
 /// Accepts and serves until `endings.close`, and then until the last connection has ended.
-pub async fn serve<L>(mut listener: L, routes: Router, bounds: Bounds, endings: Endings)
+pub async fn serve<L>(mut listener: L, routes: impl Routes, bounds: Bounds, endings: Endings)
 where
     L: Listener<Addr = SocketAddr>,
 {
@@ -130,7 +148,7 @@ where
     while connections.join_next().await.is_some() {}
 }
 
-async fn serve_one<I>((io, from): (I, SocketAddr), routes: Router, bounds: &Bounds, endings: &Endings)
+async fn serve_one<I>((io, from): (I, SocketAddr), routes: impl Routes, bounds: &Bounds, endings: &Endings)
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

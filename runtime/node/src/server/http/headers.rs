@@ -28,6 +28,9 @@ const VERSION: HeaderName = HeaderName::from_static("shardloom-workload-version"
 /// The answer was made for an earlier request under the same idempotency key.
 const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
+/// Headers that a node adds to most responses: where the call ran, and type and length of the body.
+const ADDED_MAX: usize = 7;
+
 /// Headers that belong to one connection, and those that the guest's own interface replaces.
 const HOP_BY_HOP: [&str; 12] = [
     "connection",
@@ -88,7 +91,7 @@ pub fn for_guest(headers: &HeaderMap, tokens: &AccessTokens) -> Vec<(String, Str
 ///
 /// `default_type` is the type of a body that the guest names none for.
 pub fn from_guest(headers: Vec<(String, String)>, default_type: Option<&'static str>) -> HeaderMap {
-    let mut passed = HeaderMap::with_capacity(headers.len() + 5);
+    let mut passed = HeaderMap::with_capacity(headers.len() + ADDED_MAX);
     for (name, value) in headers {
         match (HeaderName::try_from(name), HeaderValue::from_bytes(&fields::to_bytes(&value))) {
             (Ok(name), Ok(value)) if passes(name.as_str()) && !OF_ORIGIN.contains(&name.as_str()) => {

@@ -1,6 +1,7 @@
 //! The HTTP contract: each operation of `shardloom-api` with its handler.
 //!
 //! - [`routes`] lists them all; the [`table`] sets a guard ([`auth`]) before each, and [`asked`] reads requests by the types of their operation.
+//! - Each request of a client passes the [`entrance`] first.
 //! - Calls of workloads: [`calls`]; requests of components of wasi:http: [`web`], with [`web_key`] and `web_stream`; [`headers`] and `trailers` of both, and what `grpc` says besides.
 //! - What there is: [`state`], [`why`], [`logs`], [`events`], [`audit`], [`certificates`], [`traffic`], [`place`]; [`neighbours`] asks other nodes.
 //! - `refusals` are what a node answers in a workload's place: whose pages may read them, and where `login` has who issues the tokens.
@@ -22,6 +23,7 @@ pub mod components;
 pub mod connection;
 mod cross_origin;
 pub(super) mod early;
+pub mod entrance;
 pub mod events;
 mod forwarded;
 mod grpc;

@@ -9,82 +9,42 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use shardloom_api as api;
-use tower::{Service, service_fn};
 
 use super::auth::{CATCH_UP_MAX, Open};
 use super::connection::Peer;
-use super::cross_origin::{self, CrossOrigin};
-use super::hosts::authority_of;
-use super::refusals::Refusals;
+use super::entrance::Entrance;
 use super::table::Table;
 use super::{
-    access, admin, audit, backup, calls, certificates, components, events, hosts, login, logs, messages,
-    nodes, place, plans, repair, restore, secrets, settings, state, strict, timers, traffic, web, weigher,
-    why, workloads,
+    access, admin, audit, backup, calls, certificates, components, events, login, logs, messages, nodes,
+    place, plans, repair, restore, secrets, settings, state, timers, traffic, web, weigher, why, workloads,
 };
 use crate::server::NodeServer;
 use crate::server::problem::{Code, Problem};
 
-/// Whom a listener is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Door {
-    /// Clients of workloads and of the API.
-    Clients,
-    /// People, by their browsers: no workload answers.
-    People,
+/// The routes of the address for people: no workload answers there.
+pub fn for_people(server: &Arc<NodeServer>) -> Router {
+    let (api, open) = api(server);
+    admin::routes_for_people(Arc::clone(server), open, api.with_state(Arc::clone(server)))
 }
 
-/// All routes of a node, for one server.
-pub fn routes(server: Arc<NodeServer>, door: Door) -> Router {
-    let table = table(Arc::clone(&server));
-    let operations = table.operations().to_vec();
-    let (router, _) = table.into_router();
-    let api = router.method_not_allowed_fallback(method_not_allowed).fallback(unknown_route);
-    let for_people = api.clone().with_state(Arc::clone(&server));
-    let open = Open::of(&operations);
-    let for_people = admin::routes_for_people(Arc::clone(&server), open.clone(), for_people);
-    if door == Door::People {
-        return for_people;
-    }
+/// Those of the address for clients of workloads and of the API.
+pub fn for_clients(server: &Arc<NodeServer>) -> Entrance {
+    let (api, open) = api(server);
+    let people = admin::routes_for_people(
+        Arc::clone(server),
+        open.clone(),
+        api.clone().with_state(Arc::clone(server)),
+    );
     // Files, and no operations of the API.
     let api = api.route("/", get(admin::lead)).route("/page/{name}", get(admin::lead));
-    let routes: Router = api.with_state(Arc::clone(&server));
-    let origins = server.http.get().map_or(&[][..], |http| &http.origins);
-    let cross_origin = CrossOrigin::of(origins, &open, &routes);
-    let led = service_fn(move |request: Request| {
-        let is_for_people = authority_of(&request).is_some_and(|host| server.admin.is_named(host));
-        // A workload may have a host of its own.
-        let trusted = server.http.get().map_or(&[][..], |http| &http.trusted_proxies);
-        let view = server.fabric.view();
-        let request = if is_for_people { request } else { hosts::led(&view, request, trusted) };
-        let refusals = Refusals::of(&server, &view, &request).filter(|_| !is_for_people);
-        let for_pages = cross_origin.as_ref().filter(|open| open.is_for(request.uri().path()));
-        let (for_pages, mut routes) = (for_pages.cloned(), routes.clone());
-        let mut people = is_for_people.then(|| for_people.clone());
-        let (server, open) = (Arc::clone(&server), open.clone());
-        async move {
-            if let Some(people) = &mut people {
-                return people.call(request).await;
-            }
-            let checked = strict::check(&request).and_then(|()| {
-                let origins = server.http.get().map_or(&[][..], |http| &http.origins);
-                cross_origin::check(&request, &open, origins)
-            });
-            if let Some(response) = refusals.as_ref().and_then(|refusals| refusals.preflight(&request)) {
-                return Ok(response);
-            }
-            let response = match (checked, for_pages) {
-                (Err(problem), _) => problem.into_response(),
-                (Ok(()), Some(mut open)) => open.routes.call(request).await?,
-                (Ok(()), None) => routes.call(request).await?,
-            };
-            Ok(match refusals {
-                Some(refusals) => refusals.told(response),
-                None => response,
-            })
-        }
-    });
-    Router::new().fallback_service(led)
+    Entrance::new(Arc::clone(server), api.with_state(Arc::clone(server)), people, open)
+}
+
+/// All operations, and which of them need no token.
+fn api(server: &Arc<NodeServer>) -> (Router<Arc<NodeServer>>, Open) {
+    let table = table(Arc::clone(server));
+    let open = Open::of(table.operations());
+    (table.into_router().0.method_not_allowed_fallback(method_not_allowed).fallback(unknown_route), open)
 }
 
 /// The table of them.

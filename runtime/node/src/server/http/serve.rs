@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{self, Carrier};
-use super::routes::{Door, routes};
+use super::routes;
 use super::waiting::Waits;
 use crate::server::NodeServer;
 use crate::server::endings::Endings;
@@ -33,7 +33,7 @@ impl NodeServer {
     /// # Cancel safety
     /// Dropping the future cuts all connections off.
     pub async fn serve<L: Listener<Addr = SocketAddr>>(self: &Arc<Self>, listener: L, carrier: Carrier) {
-        let routes = routes(Arc::clone(self), Door::Clients);
+        let routes = routes::for_clients(self);
         let bounds = bounds(&self.limits, &self.timings, self.metrics.connections.clone(), carrier);
         connection::serve(listener, routes, bounds, self.endings.clone()).await;
     }
@@ -44,7 +44,7 @@ impl NodeServer {
         listener: L,
         carrier: Carrier,
     ) {
-        let routes = routes(Arc::clone(self), Door::People);
+        let routes = routes::for_people(self);
         let bounds = bounds(&self.limits, &self.timings, Gauge::default(), carrier);
         let bounds = connection::Bounds { connections: PEOPLE_MAX, ..bounds };
         // That nobody is left here is no sign that all clients have been answered.
