@@ -80,6 +80,9 @@ pub struct ControlState {
     /// Backups that are being made, and until when each needs messages that have arrived. A section of snapshots.
     #[serde(skip)]
     pub backups: BTreeMap<u64, u64>,
+    /// The entries that have made join tokens, as far as they were applied here: no snapshot has them.
+    #[serde(skip)]
+    pub token_entries: BTreeMap<Digest, u64>,
 }
 
 /// What an entry changed: shards whose assignment differs now, for the protocol's shells.
@@ -111,6 +114,7 @@ impl ControlState {
             level_7: Level7::default(),
             level_8: Level8::default(),
             backups: BTreeMap::new(),
+            token_entries: BTreeMap::new(),
             founding,
         }
     }

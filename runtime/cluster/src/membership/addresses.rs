@@ -68,7 +68,7 @@ impl AddressKeeper {
             if state.removed.contains(&node) && !votes() && !self.watch.leads() {
                 return Err(ClusterError::Removed { node });
             }
-            self.tokens.observe(&state.tokens, self.watch.now(), clock::now());
+            self.tokens.observe(state, self.watch.now(), clock::now());
             state.members.values().map(|member| (member.node, member.addresses.clone())).collect()
         };
         let me = self.peers.me();

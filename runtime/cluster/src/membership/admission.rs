@@ -40,20 +40,22 @@ pub struct TokenBook {
 /// Whether this node follows the control log closely enough to date what it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watching {
-    /// It leads or has a lease: what it applies is news.
-    Closely,
+    /// It leads or has a lease: what it applies is news, but for entries up to this one, which were in its log when it came.
+    CloselyAfter(u64),
     /// It catches up: what it applies may be old.
     CatchingUp,
 }
 
 impl TokenBook {
     /// Takes over the tokens of the control state.
-    pub fn observe(&self, tokens: &BTreeMap<Digest, u32>, watching: Watching, now: Time) {
+    pub fn observe(&self, state: &ControlState, watching: Watching, now: Time) {
         let mut good_until = self.good_until.lock().unwrap_or_else(PoisonError::into_inner);
-        good_until.retain(|token, _| tokens.contains_key(token));
-        for (token, life_s) in tokens {
+        good_until.retain(|token, _| state.tokens.contains_key(token));
+        for (token, life_s) in &state.tokens {
+            let made = state.token_entries.get(token).copied().unwrap_or(0);
+            let is_witnessed = matches!(watching, Watching::CloselyAfter(old_until) if made > old_until);
             let end = now + Duration::from_secs(u64::from(*life_s));
-            good_until.entry(*token).or_insert((watching == Watching::Closely).then_some(end));
+            good_until.entry(*token).or_insert(is_witnessed.then_some(end));
         }
     }
 
@@ -113,7 +115,7 @@ impl Watch {
     pub fn now(&self) -> Watching {
         let is_new = *self.applied.index().borrow() > self.old_until;
         if is_new && (self.leads() || self.serving.lease_live()) {
-            Watching::Closely
+            Watching::CloselyAfter(self.old_until)
         } else {
             Watching::CatchingUp
         }
@@ -202,7 +204,7 @@ impl Admission {
             return Err(JoinRefusal::Never(Refused::DuplicateNode { node }.to_string()));
         }
         state.check_no_switch().map_err(|refused| not_now(&refused.to_string()))?;
-        self.tokens.observe(&state.tokens, self.watch.now(), clock::now());
+        self.tokens.observe(state, self.watch.now(), clock::now());
         // The token of a member that asks again is used up, by itself.
         let used = again && !state.tokens.contains_key(&by.token);
         if !used && !self.tokens.is_good(by.token, clock::now()) {
@@ -349,20 +351,43 @@ fn not_now(reason: &str) -> JoinRefusal {
 
 #[cfg(test)]
 mod tests {
+    use shardloom_control::Founding;
+    use shardloom_control::operations::CreateToken;
+    use shardloom_sharding::ids::Term;
+
     use super::*;
+
+    /// A cluster whose entries from 2 on have made these tokens.
+    fn with_tokens(tokens: &[Digest]) -> ControlState {
+        let found = ControlCommand::Found(Box::new(Founding::example()));
+        let made =
+            tokens.iter().map(|&token| ControlCommand::CreateToken(CreateToken { token, life_s: 900 }));
+        let mut state = None;
+        for (index, command) in (1..).zip([found].into_iter().chain(made)) {
+            ControlState::apply(&mut state, index, Term(1), command).0.unwrap();
+        }
+        state.unwrap()
+    }
+
+    #[test]
+    fn a_token_from_before_the_start_is_no_news_though_it_is_first_seen_with_some() {
+        let (book, tokens) = (TokenBook::default(), [Digest([1; 32]), Digest([2; 32])]);
+        book.observe(&with_tokens(&tokens), Watching::CloselyAfter(2), Time(0));
+        assert_eq!(tokens.map(|token| book.is_good(token, Time(0))), [false, true]);
+    }
 
     #[test]
     fn a_token_is_good_for_its_life_by_the_clock_of_the_witness() {
         let book = TokenBook::default();
         let (a, b) = (Digest([1; 32]), Digest([2; 32]));
         let minute = |minutes: u64| Time(minutes * 60_000_000_000);
-        book.observe(&BTreeMap::from([(a, 900)]), Watching::Closely, minute(1));
-        book.observe(&BTreeMap::from([(a, 900), (b, 900)]), Watching::CatchingUp, minute(2));
+        book.observe(&with_tokens(&[a]), Watching::CloselyAfter(1), minute(1));
+        book.observe(&with_tokens(&[a, b]), Watching::CatchingUp, minute(2));
         assert!(book.is_good(a, minute(15)));
         assert!(!book.is_good(a, minute(16)), "expired");
         assert!(!book.is_good(b, minute(2)), "its making was not witnessed");
         assert_eq!(book.expired(minute(3)), [b]);
-        book.observe(&BTreeMap::new(), Watching::Closely, minute(3));
+        book.observe(&with_tokens(&[]), Watching::CloselyAfter(1), minute(3));
         assert!(!book.is_good(a, minute(3)), "used up");
     }
 }

@@ -22,9 +22,11 @@ impl Operation for CreateToken {
         Level(1)
     }
 
-    fn apply(&self, state: &mut ControlState, _entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
         state.check_no_switch()?;
         state.tokens.insert(self.token, self.life_s);
+        state.token_entries.retain(|token, _| state.tokens.contains_key(token));
+        state.token_entries.insert(self.token, entry.index);
         Ok(Outcome::Done)
     }
 
