@@ -1,7 +1,7 @@
 //! Headers and trailers of HTTP as plain data, and back.
 //!
 //! Their values are bytes, and nearly always text. So they are kept as text: of a value that is none, each byte that is not
-//! ASCII becomes a character of its own, from [`BYTES`] on, and a byte again where the value leaves.
+//! ASCII becomes a character of its own, from `BYTES` on, and a byte again where the value leaves.
 
 use std::borrow::Cow;
 
