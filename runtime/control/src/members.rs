@@ -12,6 +12,8 @@ use crate::state::ControlState;
 
 /// From this level on what people do to members is checked where its entry is applied.
 pub(crate) const MEMBERS_CHECKED: Level = Level(4);
+/// From this level on a member that is drained stays so, whatever was planned before.
+const STAYS_DRAINED: Level = Level(9);
 
 impl ControlState {
     pub(crate) fn member_mut(&mut self, node: NodeId) -> Result<&mut Member, Refused> {
@@ -88,6 +90,17 @@ impl ControlState {
             held && !pending.replicas.iter().copied().any(stays)
         });
         lost.count() as u32
+    }
+
+    /// Takes out the changes that give a shard to a member which is drained. A copy may have been on its way there
+    /// when the drain began, and people have been told since that the node can be stopped.
+    pub(crate) fn spare_the_drained(&self, changes: &mut Vec<Change>) {
+        let draining = self.members.values().filter(|member| member.standing == MemberStanding::Draining);
+        for member in draining {
+            if self.level() >= STAYS_DRAINED && self.shards_kept_or_coming(member.node) == 0 {
+                changes.retain(|change| change.replicas.iter().all(|replica| replica.node != member.node));
+            }
+        }
     }
 
     /// Whether a proposal gives a shard to members alone; who keeps a replica that it has may have been removed since.
@@ -201,6 +214,16 @@ mod tests {
         let mut older = Log::of(Level(3), &[1, 2]);
         older.remove(1, false).unwrap();
         older.remove(2, false).unwrap();
+    }
+
+    #[test]
+    fn a_member_that_is_drained_gets_no_shard_that_was_planned_for_it_before() {
+        for (level, stays_empty) in [(Level(9), true), (Level(8), false)] {
+            let mut log = Log::of(level, &[1, 2]);
+            log.stand(2, Draining).unwrap();
+            log.propose(&[1, 2]);
+            assert_eq!(log.remove(2, false).is_ok(), stays_empty);
+        }
     }
 
     #[test]

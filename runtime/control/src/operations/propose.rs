@@ -28,7 +28,8 @@ impl Operation for Propose {
     }
 
     fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
-        let changes = state.changes_to_members(&self.changes)?;
+        let mut changes = state.changes_to_members(&self.changes)?;
+        state.spare_the_drained(&mut changes);
         entry.changed = state.shards.apply_propose(entry.index, &changes);
         state.give_reasons(&entry.changed, &self.absent, false);
         let shards = ranges(entry.changed.iter().copied());
