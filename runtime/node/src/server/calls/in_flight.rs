@@ -62,7 +62,7 @@ impl Share {
 #[derive(Debug)]
 pub struct Room {
     bytes: u64,
-    /// Its reply, from when the guest has given it.
+    /// Its reply: as expected while the guest runs, then as given.
     reply: Reply,
 }
 
@@ -80,22 +80,22 @@ impl Reply {
         Reply { of: Arc::clone(in_flight), share, bytes: AtomicU64::new(0) }
     }
 
-    fn add(&self, bytes: u64) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.of.bytes.fetch_add(bytes, Ordering::Relaxed);
+    /// Counts so many, in place of those before.
+    fn set(&self, bytes: u64) {
+        let more = bytes.wrapping_sub(self.bytes.swap(bytes, Ordering::Relaxed));
+        if more == 0 {
+            return;
+        }
+        self.of.bytes.fetch_add(more, Ordering::Relaxed);
         if let Some(share) = &self.share {
-            share.bytes.fetch_add(bytes, Ordering::Relaxed);
+            share.bytes.fetch_add(more, Ordering::Relaxed);
         }
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        let bytes = self.bytes.load(Ordering::Relaxed);
-        self.of.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        if let Some(share) = &self.share {
-            share.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        }
+        self.set(0);
     }
 }
 
@@ -136,7 +136,7 @@ impl InFlight {
             return Err(Problem::new(Code::OwnerLost, words));
         }
         let counted = Reply::of(self);
-        counted.add(reply.len() as u64);
+        counted.set(reply.len() as u64);
         Ok(Bytes::from_owner(Held { reply, _counted: counted }))
     }
 
@@ -158,29 +158,36 @@ impl Room {
         if taken > in_flight.bytes_max { Err(overloaded()) } else { Ok(()) }
     }
 
-    /// Whether the call may begin, after all that others have left unread since it came.
+    /// Whether the call may begin, after all that others have left unread since it came. It takes room for a reply
+    /// of the size that is expected: to be refused before it runs costs less than after.
     ///
     /// # Errors
     /// `overloaded`, if not.
-    pub fn begin(&self) -> Result<(), Problem> {
+    pub fn begin(&self, reply_bytes: usize) -> Result<(), Problem> {
+        self.reply.set(0);
         if self.reply.of.bytes.load(Ordering::Relaxed) > self.reply.of.bytes_max {
             return Err(overloaded());
         }
-        self.reply.share.as_ref().map_or(Ok(()), |share| share.check())
+        self.reply.share.as_ref().map_or(Ok(()), |share| share.check())?;
+        self.reply.set(counted(reply_bytes));
+        Ok(())
     }
 
-    /// Counts the reply that the guest has given, and says so, unless calls beside it have taken all room.
+    /// Counts the reply that the guest has given, and says so, unless it is larger than expected and calls beside
+    /// it have taken all room.
     #[must_use]
     pub fn keep(&self, reply: &Bytes) -> bool {
-        if reply.len() <= SMALL_REPLY_BYTES {
-            return true;
+        if counted(reply.len()) > self.reply.bytes.load(Ordering::Relaxed) {
+            return self.begin(reply.len()).is_ok();
         }
-        let has_room = self.begin().is_ok();
-        if has_room {
-            self.reply.add(reply.len() as u64);
-        }
-        has_room
+        self.reply.set(counted(reply.len()));
+        true
     }
+}
+
+/// What is counted of a reply of this size.
+fn counted(reply_bytes: usize) -> u64 {
+    if reply_bytes > SMALL_REPLY_BYTES { reply_bytes as u64 } else { 0 }
 }
 
 /// A reply on its way to its caller.
@@ -236,14 +243,14 @@ mod tests {
             Arc::clone(&share).answer(async { (in_flight.enter(0).unwrap(), in_flight.hold(reply())) }).await;
         let again = Arc::clone(&share).answer(async { in_flight.enter(0).map(drop) });
         assert_eq!(again.await.unwrap_err().code, Code::Overloaded);
-        assert_eq!(waits.begin().unwrap_err().code, Code::Overloaded, "one that came before the reply");
+        assert_eq!(waits.begin(0).unwrap_err().code, Code::Overloaded, "one that came before the reply");
         let other = in_flight.enter(0).unwrap();
-        assert!(other.begin().is_ok());
+        assert!(other.begin(0).is_ok());
         drop(unread);
-        assert!(waits.begin().is_ok());
+        assert!(waits.begin(0).is_ok());
         // What all have left unread together is bounded, too.
         let replies: Vec<_> = (0..11).map(|_| in_flight.hold(reply())).collect();
-        assert!(other.begin().is_err() && !other.keep(&reply()));
+        assert!(other.begin(0).is_err() && !other.keep(&reply()));
         drop(replies);
         assert!(other.keep(&reply()));
         assert_eq!(in_flight.bytes.load(Ordering::Relaxed), 1 << 20);
@@ -258,5 +265,14 @@ mod tests {
         assert_eq!(held.iter().flatten().count(), 9);
         assert_eq!(held[9].as_ref().unwrap_err().code, Code::OwnerLost);
         assert!(in_flight.hold("a small one".into()).is_ok());
+    }
+
+    #[test]
+    fn a_reply_that_is_expected_has_its_room_before_the_guest_runs() {
+        let in_flight = InFlight::new(10, 1 << 20, Gauge::default());
+        let [first, second] = [(); 2].map(|()| in_flight.enter(0).unwrap());
+        first.begin(2 << 20).unwrap();
+        assert!(second.begin(0).is_err());
+        assert!(first.keep(&"a small one after all".into()) && second.begin(0).is_ok());
     }
 }

@@ -87,6 +87,8 @@ pub struct ShardTask {
     gate: Gate,
     /// Where the last call was counted.
     counts: Option<Arc<Counts>>,
+    /// Bytes of the last reply: the next one is expected to be as large.
+    reply_bytes: usize,
 }
 
 impl ShardTask {
@@ -99,7 +101,7 @@ impl ShardTask {
     ) -> ShardTask {
         let gate = Gate::new(Arc::clone(&context.commit_latency));
         let (warm, opened, counts) = (None, None, None);
-        ShardTask { context, shard, load, finished, states, warm, opened, gate, counts }
+        ShardTask { context, shard, load, finished, states, warm, opened, gate, counts, reply_bytes: 0 }
     }
 
     /// Runs calls until nobody can send any more and every result has left.
@@ -204,7 +206,7 @@ impl ShardTask {
             let _ = job.reply.send(Outcome::Failed(problem));
             return lost + 1;
         }
-        if let Some(Err(problem)) = needs.room.as_ref().map(|room| room.begin())
+        if let Some(Err(problem)) = needs.room.as_ref().map(|room| room.begin(self.reply_bytes))
             && self.is_new(&job)
         {
             let problem = problem.at(job.permit.epoch());
@@ -218,6 +220,9 @@ impl ShardTask {
         let (Ended { outcome, wrote, upto }, left) =
             gate.beside(self.call(&job, needs, &workload, (&view, &opened))).await;
         self.gate = gate;
+        if let Outcome::Ran { answer, .. } = &outcome {
+            self.reply_bytes = answer.as_ref().map_or(0, |reply| reply.body.len());
+        }
         if workload.spec.state_scope == StateScope::Object {
             self.give_back(&workload, &opened, upto);
         }
