@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_host as host;
-use shardloom_protocol::call::CALLER;
-use shardloom_protocol::call::Call;
+use shardloom_protocol::call::{CALLER, Call};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
 use shardloom_protocol::shown::{Shown, ShownCall};

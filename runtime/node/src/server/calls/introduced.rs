@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use shardloom_control::AccessTokens;
-use shardloom_protocol::call::CALLER;
-use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::call::{CALLER, GuestRequest};
 
 use crate::server::allow::AllowedRun;
 use crate::server::secret::shows_token;
