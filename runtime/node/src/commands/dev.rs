@@ -185,7 +185,7 @@ struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     fn new(home: &'a Home<'a>) -> anyhow::Result<Self> {
-        let runtime = server::runtime()?;
+        let runtime = server::runtime(&home.config(1).limits)?;
         let interrupted = CancellationToken::new();
         let given_up = CancellationToken::new();
         let mut listener = JoinSet::new();

@@ -358,7 +358,7 @@ const LET_GO_MAX: Duration = Duration::from_secs(5);
 fn run_here(config: NodeConfig) -> anyhow::Result<()> {
     let _log = log::start(config.log_format, LOG_LEVEL);
     descriptors::raise_limit();
-    let runtime = server::runtime()?;
+    let runtime = server::runtime(&config.limits)?;
     let ended = runtime.block_on(async {
         let shutdown = CancellationToken::new();
         let mut node = pin!(Box::pin(server::run(config, shutdown.clone())));

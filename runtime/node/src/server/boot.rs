@@ -1,6 +1,5 @@
 //! One node from its start to its end: the cluster below, the host beside, the server above.
 
-use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,6 +40,7 @@ use super::fabric::Fabric;
 use super::http::connection::Carrier;
 use super::http::early;
 use super::http::routes;
+use super::limits::Limits;
 use super::meeting::Discovered;
 use super::metrics::Metrics;
 use super::node_name;
@@ -66,13 +66,14 @@ const BROKEN: [(bool, &str); 2] = [
     (shardloom_cluster::shards::serving::SKIPS_EPOCH_CHECK, "answers under epochs that are over"),
 ];
 
-/// The threads that answer, of a node or of several: one more than guests can keep busy. Each node has its own for the cluster, besides.
+/// The threads that answer, of a node or of several. Each node has its own for the cluster, besides.
 ///
 /// # Errors
-/// If the system has no threads left.
-pub fn runtime() -> io::Result<Runtime> {
+/// If a limit is out of its range, or the system has no threads left.
+pub fn runtime(limits: &Limits) -> anyhow::Result<Runtime> {
+    limits.validate()?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(shardloom_host::computing_max() + 1).enable_all().build()
+    Ok(builder.worker_threads(limits.call_threads as usize).enable_all().build()?)
 }
 
 /// Runs a node until it is told to end: then it hands over what it owns, answers what it has begun, and closes its logs.
@@ -93,7 +94,8 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
         .await
         .with_context(|| format!("cannot listen on {} for HTTP", config.listen.http))?;
     let (listener, early) = begin_early(listener, &config)?;
-    let control = ControlThreads::start().context("no threads for the cluster")?;
+    let control = ControlThreads::start(config.limits.cluster_threads as usize)
+        .context("no threads for the cluster")?;
     let told = config.clone();
     let starting = control.run(async move { start_cluster(&told).await });
     let Some(Some(starting)) = shutdown.run_until_cancelled(Box::pin(starting)).await else {

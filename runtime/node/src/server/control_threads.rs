@@ -7,16 +7,13 @@ use std::panic::resume_unwind;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-/// One may be busy with a large message while the other keeps time.
-const THREADS: usize = 2;
-
 /// They end in the background when this is dropped.
 pub(super) struct ControlThreads(Option<Runtime>);
 
 impl ControlThreads {
-    pub(super) fn start() -> io::Result<ControlThreads> {
+    pub(super) fn start(threads: usize) -> io::Result<ControlThreads> {
         let mut builder = Builder::new_multi_thread();
-        let runtime = builder.worker_threads(THREADS).thread_name("control").enable_all().build()?;
+        let runtime = builder.worker_threads(threads).thread_name("control").enable_all().build()?;
         Ok(ControlThreads(Some(runtime)))
     }
 

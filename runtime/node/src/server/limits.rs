@@ -11,6 +11,11 @@ use crate::machine;
 
 /// The least that a disk may be told to keep free: the write-ahead log's next segment, and one step of the database of states.
 const DISK_LOW_BYTES_MIN: u64 = 64 * MIB;
+/// A write passes six tasks of these threads. On one thread they follow each other; on several they wake each
+/// other, which pays only where processors are left over.
+const PROCESSORS_PER_CLUSTER_THREAD: u64 = 4;
+/// More threads of one kind than any machine has processors.
+const THREADS_MAX: u64 = 4096;
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 
@@ -43,6 +48,10 @@ pub struct Limits {
     /// Bytes of linear memory of all guests together; half of what the machine or the process's control group has, unless it is
     /// set. The least recently used instances go before it is reached; beyond it a guest gets no more.
     pub guests_memory_bytes_max: u64,
+    /// Threads that answer clients and run brief calls. Calls that compute for long go on elsewhere.
+    pub call_threads: u64,
+    /// Threads for leases, replication and all else between nodes.
+    pub cluster_threads: u64,
     /// Components compiled at once, each in a child process of its own.
     pub compilations_max: u64,
     /// Bytes of address space of one compiling child. A hostile component fails there, not here.
@@ -55,6 +64,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
+        let processors = shardloom_host::computing_max() as u64;
         Self {
             key_bytes_max: 4 * KIB,
             body_bytes_max: 8 * MIB,
@@ -67,6 +77,8 @@ impl Default for Limits {
             instances_max: 5_000,
             busy_objects_max: 256,
             guests_memory_bytes_max: machine::memory_bytes() / 2,
+            call_threads: processors,
+            cluster_threads: processors.div_ceil(PROCESSORS_PER_CLUSTER_THREAD),
             compilations_max: 1,
             compile_memory_bytes_max: 4096 * MIB,
             disk_low_bytes: SpaceMarks::default().low_bytes,
@@ -88,6 +100,8 @@ impl Limits {
         within("limits.instances_max", self.instances_max, 1, 10_000_000)?;
         within("limits.busy_objects_max", self.busy_objects_max, 1, 10_000_000)?;
         within("limits.guests_memory_bytes_max", self.guests_memory_bytes_max, MIB, u64::MAX)?;
+        within("limits.call_threads", self.call_threads, 1, THREADS_MAX)?;
+        within("limits.cluster_threads", self.cluster_threads, 1, THREADS_MAX)?;
         within("limits.compilations_max", self.compilations_max, 1, 1024)?;
         within("limits.compile_memory_bytes_max", self.compile_memory_bytes_max, 256 * MIB, u64::MAX)?;
         within("limits.disk_low_bytes", self.disk_low_bytes, DISK_LOW_BYTES_MIN, 1 << 50)?;
