@@ -166,6 +166,12 @@ impl LoggedBatch {
         self.batch.frees(self.growth)
     }
 
+    /// By how many bytes a batch makes the state smaller, by its header alone.
+    pub fn freed_bytes(bytes: &[u8]) -> u64 {
+        let growth = bytes.get(..HEADER_BYTES).and_then(<[u8]>::last_chunk);
+        growth.map_or(0, |growth| i64::from_le_bytes(*growth).min(0).unsigned_abs())
+    }
+
     /// Reads a batch; keys, values and reply are slices of `bytes`.
     ///
     /// # Errors

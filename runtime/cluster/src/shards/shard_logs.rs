@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use shardloom_protocol::batch::LoggedBatch;
 use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 use shardloom_sharding::protocol::log::LogIndex;
-use shardloom_sharding::protocol::messages::Entry;
+use shardloom_sharding::protocol::messages::{Body, Entry};
 use shardloom_sharding::protocol::record::{Record as CoreRecord, StoredShard, StoredState};
 use shardloom_store::{LogId, Record, Wal};
 
@@ -206,6 +207,11 @@ impl ShardLogs {
         let mut bytes = 0;
         for entry in entries {
             position = position.next();
+            if let Body::Batch(batch) = &entry.body
+                && let freed @ 1.. = LoggedBatch::freed_bytes(batch)
+            {
+                self.unflushed.frees(shard, position, freed);
+            }
             let payload = log_entries::encode(entry);
             bytes += payload.len();
             out.push(Record::Append { log, index: position.0, payload });

@@ -151,7 +151,7 @@ async fn write_to(world: &World, number: u32, value: &str) {
 async fn a_log_does_not_grow_without_bound_while_a_replica_is_made_slowly() {
     const KEPT_BYTES: u64 = 4 << 20;
     const KEYS: u32 = 200;
-    let options = StateOptions { log_kept_bytes: KEPT_BYTES, ..eager() };
+    let options = StateOptions { log_kept_bytes: KEPT_BYTES, log_kept_for_copy_bytes: KEPT_BYTES, ..eager() };
     let mut world = World::start_with(2, 1, Timing::DEFAULT, options).await;
     let value = "x".repeat(40 << 10);
     let write = async |world: &World, number: u32| {
@@ -180,4 +180,26 @@ async fn a_log_does_not_grow_without_bound_while_a_replica_is_made_slowly() {
     let (_, state) = world.served(ShardId(0)).unwrap();
     assert_eq!(state.scan(WORKLOAD, b"", None, ALL).unwrap().len(), KEYS as usize);
     assert_eq!(reply_of(&state, 1_999).1, "done 1999");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_ends_though_more_is_written_meanwhile_than_the_state_has() {
+    let options = StateOptions { log_kept_bytes: 1 << 20, ..eager() };
+    let mut world = World::start_with(2, 1, Timing::DEFAULT, options).await;
+    let value = "x".repeat(20 << 10);
+    for number in 0..200 {
+        write_to(&world, number, &value).await;
+    }
+    // The four megabytes take some six seconds.
+    world.set(Setting::MoveRate, 512 << 10).await;
+    world.grow().await;
+    let writing = async {
+        for number in 200.. {
+            write_to(&world, number, &value).await;
+        }
+    };
+    tokio::select! {
+        () = writing => {}
+        () = world.wait_until_whole() => {}
+    }
 }

@@ -5,16 +5,19 @@ use crate::ids::{Position, Replica};
 use super::effect::ShardEffect;
 use super::log::LogIndex;
 use super::messages::{RANGE_ENTRIES_MAX, ShardEpoch};
-use super::ranges::{AppendRange, Transfer};
+use super::ranges::{AppendRange, Beyond, Transfer};
 use super::timing::{Time, Timing};
 
 /// The most entries that an owner sends to one replica before they are acknowledged, so that a slow disk does
 /// not build up a queue.
 pub(super) const UNACKED_ENTRIES_MAX: u64 = 4 * RANGE_ENTRIES_MAX;
 
-/// The most entries that a log keeps for a learner or a replica that is behind: what is written while a large
-/// snapshot is being sent. Beyond that the replica starts with another snapshot.
-pub(super) const KEPT_FOR_LEARNER_ENTRIES_MAX: u64 = 256 << 10;
+/// The most entries that a log keeps for a replica that is behind. Beyond that it is sent a snapshot.
+pub(super) const KEPT_ENTRIES_MAX: u64 = 256 << 10;
+
+/// The same for one that is sent a snapshot, or has got one: what a busy shard writes in half an hour. Another
+/// snapshot would take as long as this one. Each entry takes 16 bytes of the owner's memory.
+pub(super) const KEPT_FOR_COPY_ENTRIES_MAX: u64 = 16 << 20;
 
 /// After this many unanswered messages in a row a replica counts as unreachable, and the log keeps nothing
 /// for it.
@@ -77,14 +80,18 @@ impl Follower {
     }
 
     /// The entry after which the log must keep everything for this replica.
-    pub(super) fn needs(&self, tail: Position) -> Option<Position> {
+    pub(super) fn needs(&self, tail: Position, beyond: Beyond) -> Option<Position> {
         let within = |from: Position, entries: u64| from > Position(0) && from.0 + entries >= tail.0;
         let from = match self.transfer.filter(|_| self.by_snapshot) {
             Some(transfer) => transfer.base.max(self.acked),
             None => self.acked,
         };
-        let here = self.tries < AWAY_TRIES && within(from, KEPT_FOR_LEARNER_ENTRIES_MAX);
-        (here || within(from, UNACKED_ENTRIES_MAX)).then_some(from)
+        let (entries_max, given_up) = match self.transfer {
+            Some(_) => (KEPT_FOR_COPY_ENTRIES_MAX, beyond.copied),
+            None => (KEPT_ENTRIES_MAX, beyond.behind),
+        };
+        let here = self.tries < AWAY_TRIES && within(from, entries_max);
+        (here || within(from, UNACKED_ENTRIES_MAX)).then_some(from.max(given_up))
     }
 
     pub(super) fn pump(
@@ -167,6 +174,7 @@ mod tests {
     use crate::ids::{DiskId, NodeId};
 
     const TAIL: Position = Position(100_000);
+    const ROOM: Beyond = Beyond { behind: Position(0), copied: Position(0) };
 
     fn follower() -> Follower {
         let replica = Replica { node: NodeId(2), disk: DiskId(3) };
@@ -176,13 +184,13 @@ mod tests {
     #[test]
     fn the_log_is_kept_from_the_base_of_a_snapshot_that_is_on_its_way() {
         let mut follower = follower();
-        assert_eq!(follower.needs(TAIL), None);
+        assert_eq!(follower.needs(TAIL, ROOM), None);
         follower.by_snapshot = true;
         follower.transfer = Some(Transfer { base: Position(7_000), sent_bytes: 0, whole_bytes: 9 });
-        assert_eq!(follower.needs(TAIL), Some(Position(7_000)));
+        assert_eq!(follower.needs(TAIL, ROOM), Some(Position(7_000)));
         follower.by_snapshot = false;
         follower.acked = Position(7_000);
-        assert_eq!(follower.needs(TAIL), Some(Position(7_000)), "it has the snapshot, and catches up");
+        assert_eq!(follower.needs(TAIL, ROOM), Some(Position(7_000)), "it has the snapshot, and catches up");
     }
 
     #[test]
@@ -206,10 +214,22 @@ mod tests {
         let mut follower = follower();
         follower.acked = Position(7_000);
         follower.tries = AWAY_TRIES;
-        assert_eq!(follower.needs(TAIL), None);
+        assert_eq!(follower.needs(TAIL, ROOM), None);
         follower.acked = Position(TAIL.0 - 1);
-        assert_eq!(follower.needs(TAIL), Some(follower.acked), "the little that it lacks is kept");
+        assert_eq!(follower.needs(TAIL, ROOM), Some(follower.acked), "the little that it lacks is kept");
         follower.tries = 0;
-        assert_eq!(follower.needs(Position(follower.acked.0 + KEPT_FOR_LEARNER_ENTRIES_MAX + 1)), None);
+        assert_eq!(follower.needs(Position(follower.acked.0 + KEPT_ENTRIES_MAX + 1), ROOM), None);
+    }
+
+    #[test]
+    fn a_copy_of_a_busy_shard_is_not_given_up_for_what_is_written_meanwhile() {
+        let mut follower = follower();
+        follower.by_snapshot = true;
+        follower.transfer = Some(Transfer { base: Position(7), sent_bytes: 0, whole_bytes: 9 });
+        let tail = Position(10 * KEPT_ENTRIES_MAX);
+        let beyond = Beyond { behind: Position(tail.0 - 100), copied: Position(0) };
+        assert_eq!(follower.needs(tail, beyond), Some(Position(7)));
+        let short_of_room = Beyond { copied: Position(50), ..beyond };
+        assert_eq!(follower.needs(tail, short_of_room), Some(Position(50)));
     }
 }

@@ -20,7 +20,7 @@ use super::timing::Time;
 
 pub use self::core::NodeCore;
 pub use self::laggard::Laggard;
-pub use super::ranges::{AppendRange, FetchedRange, Transfer};
+pub use super::ranges::{AppendRange, Beyond, FetchedRange, Transfer};
 
 /// An event for a node.
 #[derive(Clone, Debug)]
@@ -86,9 +86,8 @@ pub enum NodeEvent {
         shard: ShardId,
         /// The last entry that may be dropped; no further than what was applied.
         upto: Position,
-        /// The last entry that is dropped even if a replica lacks it. That replica then gets another
-        /// snapshot, because a log is not kept without limit.
-        beyond: Position,
+        /// What is dropped even if a replica lacks it.
+        beyond: Beyond,
     },
     /// The process is about to end, and other nodes should get the shards that this one owns. This is
     /// complete when the committed map says so.

@@ -14,7 +14,7 @@ use super::follower::Follower;
 use super::log::LogIndex;
 use super::messages::{LearnProgress, Learners, Outcome, ShardEpoch};
 use super::quorum::write_quorum;
-use super::ranges::Transfer;
+use super::ranges::{Beyond, Transfer};
 use super::rules::{Rule, Rules};
 use super::timing::Time;
 
@@ -359,9 +359,9 @@ impl OwnerCore {
 
     /// The log must keep everything after this entry: it is being sent to a replica, which would otherwise
     /// need the whole state. None if there is no such replica.
-    pub fn needed(&self, log: &LogIndex) -> Option<Position> {
+    pub fn needed(&self, log: &LogIndex, beyond: Beyond) -> Option<Position> {
         let tail = log.tail().position;
-        self.followers.iter().filter_map(|follower| follower.needs(tail)).min()
+        self.followers.iter().filter_map(|follower| follower.needs(tail, beyond)).min()
     }
 
     /// Nodes whose replicas lack entries and have not answered for long, and how many entries they lack.

@@ -30,6 +30,16 @@ pub struct FetchedRange {
     pub tail: Tail,
 }
 
+/// The last entries that a log drops even if a replica lacks them, since it is not kept without limit. That replica
+/// then gets a snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Beyond {
+    /// For a replica that is behind.
+    pub behind: Position,
+    /// For one that is sent a snapshot, or has got one.
+    pub copied: Position,
+}
+
 /// The progress of a snapshot that is being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Transfer {

@@ -10,7 +10,7 @@ use super::control::ShardRow;
 use super::effect::{Context, ShardEffect};
 use super::messages::{Append, Appended, Body, Entry, Fetch, Fetched, Learners, ShardEpoch};
 use super::owner::{OwnerCore, Stage};
-use super::ranges::Transfer;
+use super::ranges::{Beyond, Transfer};
 use super::record::{SnapshotId, StoredShard, WriteSeq};
 use super::replica::{ReplicaCore, nothing};
 use super::rules::{Rule, Rules};
@@ -401,9 +401,9 @@ impl ShardCore {
 
     /// Drops log entries that the durable state contains, except for those that a replica will be sent soon.
     /// Up to `beyond` these are dropped too.
-    pub fn compact(&mut self, upto: Position, beyond: Position, out: &mut Vec<ShardEffect>) {
-        let needed = self.owner.as_ref().and_then(|owner| owner.needed(self.replica.log()));
-        self.replica.compact(needed.map_or(upto, |needed| upto.min(needed.max(beyond))), out);
+    pub fn compact(&mut self, upto: Position, beyond: Beyond, out: &mut Vec<ShardEffect>) {
+        let needed = self.owner.as_ref().and_then(|owner| owner.needed(self.replica.log(), beyond));
+        self.replica.compact(needed.map_or(upto, |needed| upto.min(needed)), out);
     }
 
     /// Sends again what has not been answered for long.

@@ -43,6 +43,14 @@ impl RequestMemory {
         out
     }
 
+    /// Forgets requests until it takes at most this many bytes when written down, or has none left.
+    pub fn shrink_to_bytes(&mut self, bytes_max: usize) {
+        self.shrink(self.known, |_| ());
+        while self.known > 0 && self.encode().len() > bytes_max {
+            self.shrink(self.known - 1, |_| ());
+        }
+    }
+
     /// Reads it back; nothing, if it is not in this format.
     pub fn decode(bytes: &[u8]) -> Option<RequestMemory> {
         let mut from = bytes.strip_prefix(&[MAGIC, VERSION])?;
@@ -126,6 +134,21 @@ mod tests {
         for cut in [0, 1, 2, 9, 11, 30, bytes.len() - 1] {
             assert!(RequestMemory::decode(&bytes[..cut]).is_none(), "cut at {cut}");
         }
+    }
+
+    #[test]
+    fn the_requests_of_a_busy_shard_take_little_room() {
+        let mut memory = RequestMemory::default();
+        let id = |number: u64| RequestId::new(1, 200 * number, 200);
+        let take_down = |memory: &mut RequestMemory, numbers: std::ops::Range<u64>| {
+            numbers.for_each(|number| assert!(memory.take_down(id(number), Position(number), |_| ())));
+            memory.shrink_to_bytes(48 << 10);
+        };
+        take_down(&mut memory, 2..20_000);
+        assert_eq!(memory.past(id(1)), Past::New, "a slow call, four seconds later");
+        take_down(&mut memory, 20_000..60_000);
+        assert!(memory.encode().len() <= 48 << 10);
+        assert_eq!(memory.past(id(1)), Past::Forgotten);
     }
 
     proptest! {

@@ -4,7 +4,7 @@ use shardloom_sharding::ids::{Boot, NodeId, Position, ShardId};
 use shardloom_sharding::plan::{Member, Standing};
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderEvent};
 use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch};
-use shardloom_sharding::protocol::node::{NodeCommand, NodeEvent};
+use shardloom_sharding::protocol::node::{Beyond, NodeCommand, NodeEvent};
 use shardloom_sharding::protocol::record::{Record, WriteSeq};
 
 use super::control_log::{Decision, Write};
@@ -222,7 +222,8 @@ impl World {
         let upto = node.disk.checkpoint(shard);
         let kept = self.random.range(0, 4);
         let upto = Position(upto.0.saturating_sub(kept));
-        let beyond = Position(upto.0.saturating_sub(LOG_KEPT_ENTRIES));
+        let before = |entries| Position(upto.0.saturating_sub(entries));
+        let beyond = Beyond { behind: before(LOG_KEPT_ENTRIES), copied: before(2 * LOG_KEPT_ENTRIES) };
         self.node_step(id, NodeEvent::Compact { shard, upto, beyond })
     }
 

@@ -2,6 +2,7 @@
 
 use shardloom_sharding::ids::{Epoch, NodeId, Position};
 use shardloom_sharding::protocol::messages::Learners;
+use shardloom_sharding::protocol::node::Beyond;
 use shardloom_sharding::protocol::quorum::{Seal, Source, choose_source};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 use shardloom_sharding::protocol::shard::ShardCore;
@@ -138,7 +139,7 @@ impl World {
         if self.shape.truncate && node.core.replica().applied() > node.core.replica().log().base().position {
             let upto = node.core.replica().applied();
             branch(Step::Truncate(id), &mut |next| {
-                self.step(next, id, |core, _, _, out| core.compact(upto, Position(0), out));
+                self.step(next, id, |core, _, _, out| core.compact(upto, Beyond::default(), out));
             });
         }
         for (place, (owner, replicas)) in self.shape.menu.iter().enumerate().filter(|_| self.shape.learn) {

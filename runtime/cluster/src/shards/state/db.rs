@@ -19,7 +19,7 @@ use super::fold::Fold;
 use super::generations::Generation;
 use super::keys::{self, Copy, PREFIX_BYTES};
 use super::limits::{
-    DELETE_ROWS_MAX, FLUSH_RESERVE_BYTES, REQUESTS_STORED_MAX, SCAN_PAGE_ROWS, STEP_ROOM_BYTES,
+    DELETE_ROWS_MAX, FLUSH_RESERVE_BYTES, REQUESTS_STORED_BYTES_MAX, SCAN_PAGE_ROWS, STEP_ROOM_BYTES,
 };
 use super::meta::{self, KeptReply, ShardMeta};
 use super::scan::after;
@@ -248,7 +248,7 @@ impl StateDb {
         for (place, page) in self.pages(copy, replies)? {
             batch.put(copy.replies_at(place), meta::encode_page(&page));
         }
-        requests.shrink(REQUESTS_STORED_MAX, |_| ());
+        requests.shrink_to_bytes(REQUESTS_STORED_BYTES_MAX);
         batch.put(copy.requests(), meta::encode_requests(newest.applied.position, &requests));
         batch.put(copy.meta(), newest.encode());
         self.table.apply(batch)?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use shardloom_sharding::ids::{NodeId, Position, ShardId, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
-use shardloom_sharding::protocol::node::Transfer;
+use shardloom_sharding::protocol::node::{Beyond, Transfer};
 use shardloom_sharding::protocol::record::SnapshotId;
 use shardloom_store::{LogId, Record, Wal};
 use tokio::sync::mpsc;
@@ -20,7 +20,9 @@ use super::db::StateDb;
 use super::error::StateError;
 use super::fold::Fold;
 use super::keys::Copy;
-use super::limits::{FLUSH_PAUSE, FLUSH_RETRY, FOLD_BYTES_MAX, FULL_ROUND_SHARDS, KEPT_BYTES, KEPT_ENTRIES};
+use super::limits::{
+    COPY_LOG_DISK_PART, FLUSH_PAUSE, FLUSH_RETRY, FOLD_BYTES_MAX, FULL_ROUND_SHARDS, KEPT_BYTES, KEPT_ENTRIES,
+};
 use super::states::States;
 use super::unflushed::{Due, Unflushed};
 use crate::shards::log_entries::{LogReader, LoggedEntry};
@@ -60,8 +62,8 @@ pub(crate) struct Spare {
     pub(crate) copy: Copy,
     /// The last that may go.
     pub(crate) upto: Position,
-    /// The last that goes even if a replica lacks it: what follows is as much as a log keeps for one.
-    pub(crate) beyond: Position,
+    /// What goes even if a replica lacks it.
+    pub(crate) beyond: Beyond,
 }
 
 /// How long the flusher sleeps when nothing is behind.
@@ -197,8 +199,13 @@ impl Flusher {
         let more = self.wal.last_index(log).unwrap_or(0).saturating_sub(upto.0);
         let upto = if more >= KEPT_ENTRIES as u64 { upto } else { spare };
         let state: u64 = self.db.current(copy.shard).meta.bytes.values().sum();
-        let beyond = self.wal.beyond(log, state.max(self.unflushed.options().log_kept_bytes));
-        Spare { copy, upto, beyond: Position(beyond).min(upto) }
+        let options = self.unflushed.options();
+        let kept = state.max(options.log_kept_bytes);
+        let room = self.db.space().report().free_bytes / COPY_LOG_DISK_PART;
+        let kept_for_copy = kept.max(options.log_kept_for_copy_bytes.min(room));
+        let [behind, copied] =
+            [kept, kept_for_copy].map(|bytes| Position(self.wal.beyond(log, bytes)).min(upto));
+        Spare { copy, upto, beyond: Beyond { behind, copied } }
     }
 
     async fn delete(&self, copies: Vec<Copy>) -> Result<(), StateError> {

@@ -9,8 +9,8 @@ pub const VALUE_BYTES_MAX: usize = shardloom_store::db::VALUE_BYTES_MAX;
 /// The largest batch of one call, in bytes as it is logged: what one message between nodes carries beside others.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The replies of a shard's newest calls that are kept on its replicas, for callers that lost their owner before they got theirs: more than a
-/// shard's calls under way whose writes may be in the log.
+/// The replies of a shard's newest calls that are kept on its replicas, for callers that lost their owner before they got theirs: those
+/// that were on their way when their batches left the log.
 pub const REPLIES_MAX: usize = 128;
 /// Replies of a shard that its owner keeps in memory, while somebody may ask for them: more than the calls
 /// that wait for one shard.
@@ -21,9 +21,9 @@ pub(crate) const RECENT_BYTES_MAX: usize = 256 << 10;
 /// they are as many as the shard carries out in twice the time of the slowest call that is under way; beyond
 /// this bound a call that is asked for again ends in doubt.
 pub(crate) const REQUESTS_MAX: usize = 64 << 10;
-/// And those that the database knows: at most 9 bytes each, and all in one value, which is written with each
-/// flush.
-pub(crate) const REQUESTS_STORED_MAX: usize = 4 << 10;
+/// Bytes of those that the database knows: they are one value, which is written with each flush. On a busy shard
+/// each takes two.
+pub(crate) const REQUESTS_STORED_BYTES_MAX: usize = 48 << 10;
 /// The largest reply that is kept, in bytes; of a larger one only is kept that it was given.
 pub const REPLY_KEPT_BYTES_MAX: usize = 4 << 10;
 
@@ -45,9 +45,12 @@ pub struct StateOptions {
     pub flush_total_bytes: u64,
     /// No state stays behind its log for longer than this.
     pub flush_every: Duration,
-    /// Bytes of a shard's log that are kept while one of its replicas is being made, or as many as its state
-    /// has if these are more: beyond that another snapshot costs less than the log.
+    /// Bytes of a shard's log that are kept for a replica that is behind, or as many as its state has if these
+    /// are more: beyond that a snapshot costs less than the log.
     pub log_kept_bytes: u64,
+    /// The same while a replica is made from a snapshot, as far as the disk has room. Another snapshot would
+    /// take as long as this one, and end alike.
+    pub log_kept_for_copy_bytes: u64,
 }
 
 impl Default for StateOptions {
@@ -59,9 +62,13 @@ impl Default for StateOptions {
             flush_total_bytes: 32 << 20,
             flush_every: Duration::from_secs(10),
             log_kept_bytes: 64 << 20,
+            log_kept_for_copy_bytes: 16 << 30,
         }
     }
 }
+
+/// A log takes at most this part of the free disk for a replica that is being made: several may be at once.
+pub(crate) const COPY_LOG_DISK_PART: u64 = 8;
 
 /// Between two flushes, at least: each costs the disk as much as some hundred writes.
 pub(crate) const FLUSH_PAUSE: Duration = Duration::from_millis(200);

@@ -39,6 +39,21 @@ impl Overlay {
 
     /// Puts a batch on top.
     pub(crate) fn write(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
+        self.change(position, batch, growth);
+        if let Some(reply) = &batch.reply {
+            self.recent.push(batch.request, position, reply.clone());
+        }
+    }
+
+    /// The same for a batch that is in the log when the shard begins to be served.
+    pub(crate) fn replay(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
+        self.change(position, batch, growth);
+        if let Some(reply) = &batch.reply {
+            self.recent.inherit(batch.request, position, reply);
+        }
+    }
+
+    fn change(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
         for Change { key, value } in &batch.changes {
             let key = state_key(&batch.workload, key);
             self.rows.insert(key.clone(), (position, value.clone()));
@@ -54,9 +69,6 @@ impl Overlay {
         match self.written.get_mut(&batch.workload) {
             Some(newest) => *newest = position,
             None => drop(self.written.insert(batch.workload.clone(), position)),
-        }
-        if let Some(reply) = &batch.reply {
-            self.recent.push(batch.request, position, reply.clone());
         }
     }
 

@@ -2,7 +2,10 @@
 //!
 //! Requests are small and replies are not, so each have a bound of their own. A reply goes with its request,
 //! once that is over; so however many others write meanwhile, the reply to a call that its taker still waits
-//! for is here. Where there is no room for it, what is left is that the call was carried out.
+//! for is here. Where there is no room for it, it is looked for in the log, and then in the database.
+//!
+//! Replies that an owner finds in the log when it begins are those that the last one may not have sent. They are
+//! as many as were under way, and no new call takes their room.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +23,8 @@ pub(crate) struct RecentCalls {
     replies: BTreeMap<Position, Bytes>,
     /// Bytes of the replies.
     bytes: usize,
+    /// Replies of earlier owners, by the same places.
+    inherited: BTreeMap<Position, Bytes>,
 }
 
 impl RecentCalls {
@@ -30,11 +35,7 @@ impl RecentCalls {
 
     /// Adds the newest call.
     pub(crate) fn push(&mut self, request: u128, at: Position, reply: Bytes) {
-        let RecentCalls { requests, replies, bytes } = self;
-        let mut forget = |at: Position| *bytes -= replies.remove(&at).map_or(0, |reply| reply.len());
-        let open = requests.take_down(RequestId(request), at, &mut forget);
-        requests.shrink(REQUESTS_MAX, &mut forget);
-        if !open {
+        if !self.take_down(request, at) {
             return;
         }
         self.bytes += reply.len();
@@ -45,6 +46,29 @@ impl RecentCalls {
         }
     }
 
+    /// Adds a call that an earlier owner has carried out.
+    pub(crate) fn inherit(&mut self, request: u128, at: Position, reply: &[u8]) {
+        if self.take_down(request, at) {
+            // A slice would keep the whole batch.
+            self.inherited.insert(at, Bytes::copy_from_slice(reply));
+        }
+        if self.inherited.len() > RECENT_MAX {
+            self.inherited.pop_first();
+        }
+    }
+
+    /// Notes that a call was carried out; says whether somebody may ask for it.
+    fn take_down(&mut self, request: u128, at: Position) -> bool {
+        let RecentCalls { requests, replies, bytes, inherited } = self;
+        let mut forget = |at: Position| {
+            *bytes -= replies.remove(&at).map_or(0, |reply| reply.len());
+            inherited.remove(&at);
+        };
+        let open = requests.take_down(RequestId(request), at, &mut forget);
+        requests.shrink(REQUESTS_MAX, &mut forget);
+        open
+    }
+
     /// What is known of a request.
     pub(crate) fn past(&self, request: u128) -> Past {
         self.requests.past(RequestId(request))
@@ -52,7 +76,7 @@ impl RecentCalls {
 
     /// The reply to the call whose batch stands there, if it is here.
     pub(crate) fn reply(&self, at: Position) -> Option<&Bytes> {
-        self.replies.get(&at)
+        self.replies.get(&at).or_else(|| self.inherited.get(&at))
     }
 }
 
@@ -100,5 +124,22 @@ mod tests {
         assert_eq!(recent.reply(Position(many + 3)), Some(&large));
         assert!(recent.bytes <= RECENT_BYTES_MAX);
         assert!((1..).zip(&ids).all(|(at, id)| recent.past(*id) == Past::CarriedOut(Position(at))));
+    }
+
+    #[test]
+    fn new_calls_take_no_room_from_replies_that_the_last_owner_may_not_have_sent() {
+        let (mut recent, mut open) = (RecentCalls::default(), OpenRequests::new(1));
+        let large = Bytes::from(vec![7; 4_000]);
+        let ids: Vec<RequestId> = (1..=400).map(|now| open.begin(now)).collect();
+        for (at, id) in (1..).zip(&ids) {
+            match at {
+                ..=200 => recent.inherit(id.0, Position(at), &large),
+                _ => recent.push(id.0, Position(at), large.clone()),
+            }
+        }
+        assert!((1..=200).all(|at| recent.reply(Position(at)) == Some(&large)));
+        ids.into_iter().for_each(|id| open.end(id));
+        recent.push(open.begin(1_000).0, Position(401), reply(401));
+        assert!(recent.inherited.is_empty(), "they go when their calls are over");
     }
 }

@@ -61,13 +61,13 @@ impl Replay {
                         position,
                         source,
                     })?;
-                    overlay.write(position, &logged.batch, logged.growth);
+                    overlay.replay(position, &logged.batch, logged.growth);
                 }
                 next = position.next();
             }
         }
         let (db, unflushed, submit) = (self.db.clone(), self.unflushed.clone(), self.submit.clone());
-        Ok(ServedState::new(at, (db, current.copy, unflushed), submit, overlay, last))
+        Ok(ServedState::new(at, (db, current.copy, unflushed), (submit, self.log.clone()), overlay, last))
     }
 
     /// What the database holds, and nothing on top of it.

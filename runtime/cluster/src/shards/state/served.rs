@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use shardloom_protocol::batch::{BatchError, WORKLOAD_BYTES_MAX, WriteBatch};
+use shardloom_protocol::batch::{BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch};
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::requests::Past;
@@ -22,6 +22,7 @@ use super::limits::{BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_KEPT_BYTES_MAX, SCAN_P
 use super::overlay::{Overlay, span};
 use super::scan::{ScanLimit, after, merge};
 use super::unflushed::Unflushed;
+use crate::shards::log_entries::LogReader;
 
 /// A batch on its way to the log.
 #[derive(Clone, Debug)]
@@ -40,6 +41,7 @@ pub struct ServedState {
     db: Arc<StateDb>,
     unflushed: Arc<Unflushed>,
     submit: mpsc::Sender<Submission>,
+    log: LogReader,
     committed: watch::Receiver<Position>,
     top: Mutex<Top>,
 }
@@ -65,14 +67,14 @@ impl ServedState {
     pub(crate) fn new(
         at: ShardEpoch,
         (db, copy, unflushed): (Arc<StateDb>, Copy, Arc<Unflushed>),
-        submit: mpsc::Sender<Submission>,
+        (submit, log): (mpsc::Sender<Submission>, LogReader),
         overlay: Overlay,
         last: Position,
     ) -> (ServedState, watch::Sender<Position>) {
         // All that the log holds when a shard begins to be served is on a write quorum: its commit rests on the barrier.
         let (sender, committed) = watch::channel(last);
         let top = Mutex::new(Top { overlay, last, served: true });
-        (ServedState { at, copy, db, unflushed, submit, committed, top }, sender)
+        (ServedState { at, copy, db, unflushed, submit, log, committed, top }, sender)
     }
 
     fn top(&self) -> MutexGuard<'_, Top> {
@@ -167,11 +169,18 @@ impl ServedState {
                 Past::CarriedOut(at) => (at, recent.reply(at).cloned()),
             }
         };
-        if let Some(reply) = reply {
+        if let Some(reply) = reply.or_else(|| self.logged_reply(request, at)) {
             return Ok(Earlier::of(at, reply));
         }
         let stored = self.db.replies(self.copy)?.into_iter().find(|kept| kept.request == request);
         Ok(stored.map_or(Earlier::CarriedOut(at), |kept| Earlier::of(kept.position, kept.reply)))
+    }
+
+    /// The reply to a call, if the log still has its batch at this place.
+    fn logged_reply(&self, request: u128, at: Position) -> Option<Bytes> {
+        let entry = self.log.read(self.at.shard, at, at, BATCH_BYTES_MAX).ok()?.pop()?;
+        let LoggedBatch { batch, .. } = LoggedBatch::decode(entry.batch?).ok()?;
+        batch.reply.filter(|_| batch.request == request)
     }
 
     /// Writes a batch: waits for room on the way to the log, then gives it the next position. Later reads see it; it is committed once

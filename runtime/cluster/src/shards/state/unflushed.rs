@@ -17,6 +17,16 @@ struct Behind {
     upto: Position,
     /// What was logged since the last flush, in bytes.
     bytes: u64,
+    /// What that removes, in bytes.
+    freed_bytes: u64,
+    /// The last entry that removes something, once that is worth a flush: the disk gets its room back by it.
+    frees_upto: Position,
+}
+
+impl Behind {
+    fn is_large(&self, options: &StateOptions) -> bool {
+        self.bytes >= options.flush_bytes || self.frees_upto > Position(0)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -84,14 +94,25 @@ impl Unflushed {
         }
     }
 
+    /// The entry of a shard's log at this place removes so many bytes of its state.
+    pub(crate) fn frees(&self, shard: ShardId, at: Position, bytes: u64) {
+        let mut noted = self.noted();
+        let behind = noted.shards.entry(shard).or_default();
+        behind.freed_bytes += bytes;
+        if behind.freed_bytes >= self.options.flush_bytes {
+            behind.frees_upto = at;
+        }
+    }
+
     /// A shard's state may follow its log up to here.
     pub(crate) fn applied(&self, shard: ShardId, upto: Position) {
         let mut noted = self.noted();
         let behind = noted.shards.entry(shard).or_default();
         behind.upto = upto.max(behind.upto);
+        let frees = behind.frees_upto > Position(0);
         let first = noted.begin();
         drop(noted);
-        if first {
+        if first || frees {
             self.wake.notify_one();
         }
     }
@@ -128,9 +149,7 @@ impl Unflushed {
         let all = late || noted.bytes >= self.options.flush_total_bytes;
         let Noted { shards, held, .. } = &*noted;
         let is_due = |(shard, behind): &(&ShardId, &Behind)| {
-            (all || behind.bytes >= self.options.flush_bytes)
-                && behind.upto > Position(0)
-                && !held.contains_key(shard)
+            (all || behind.is_large(&self.options)) && behind.upto > Position(0) && !held.contains_key(shard)
         };
         let due: Vec<(ShardId, Behind)> =
             shards.iter().filter(is_due).map(|(shard, behind)| (*shard, *behind)).collect();
@@ -150,6 +169,9 @@ impl Unflushed {
             noted.shards.remove(shard);
             noted.flushing.insert(*shard);
             noted.bytes -= behind.bytes;
+            if behind.frees_upto > behind.upto {
+                noted.shards.insert(*shard, Behind { upto: Position(0), bytes: 0, ..*behind });
+            }
         }
         noted.replaced.clear();
         if noted.shards.is_empty() {
@@ -278,5 +300,20 @@ mod tests {
         assert!(futures::poll!(&mut held).is_pending());
         unflushed.flushed();
         held.await;
+    }
+
+    #[test]
+    fn what_frees_much_is_flushed_as_soon_as_it_is_committed() {
+        let (unflushed, now) = (Unflushed::default(), Instant::now());
+        for at in [1, 2] {
+            unflushed.logged(SHARD, 100);
+            unflushed.frees(SHARD, Position(at), StateOptions::default().flush_bytes);
+        }
+        for upto in [1, 2].map(Position) {
+            assert!(matches!(unflushed.due(now), Due::Nothing(Some(_))));
+            unflushed.applied(SHARD, upto);
+            assert_eq!(unflushed.due(now), Due::Flush(vec![(SHARD, upto)]));
+        }
+        assert_eq!(unflushed.due(now), Due::Nothing(None));
     }
 }
