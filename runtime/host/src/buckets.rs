@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use shardloom_objects::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
+use shardloom_objects::call;
+use shardloom_objects::key_layout::Space;
 use wasmtime::component::{Resource, ResourceTable};
 
 use crate::limits::Limits;
@@ -56,10 +57,7 @@ impl Buckets {
     /// Opens the bucket with this name. Any name is valid unless it is too long or there are too many
     /// buckets.
     pub(crate) fn open(&mut self, name: &str) -> Result<Resource<Bucket>, String> {
-        let space = Space::bucket(name).ok_or_else(|| {
-            let bytes = name.len();
-            format!("the bucket's name has {bytes} bytes; at most {BUCKET_NAME_BYTES_MAX} are taken")
-        })?;
+        let space = call::bucket(name).map_err(|refused| refused.to_string())?;
         self.table.push(Bucket(space)).map_err(|error| error.to_string())
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_objects::StateError;
+use shardloom_objects::transaction::Transaction;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use wasmtime_wasi::{WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
@@ -21,7 +22,6 @@ use crate::recipients::Recipients;
 use crate::run_time::RunTime;
 use crate::stage::Stage;
 use crate::stop::StopReason;
-use crate::transaction::Transaction;
 use crate::wasi::Wasi;
 use wit::shardloom::shard::shard_info;
 use wit::wasi::config::store as config;
@@ -64,8 +64,6 @@ pub(crate) struct Guest {
     pub(crate) spans: SpanSink,
     /// The trace of the call under way.
     pub(crate) trace: CallTrace,
-    /// How many the call under way has sent.
-    pub(crate) sent: u32,
     /// The part for WASI, once the guest has asked for any of it: most never do.
     pub(crate) wasi: Option<Box<Wasi>>,
     pub(crate) limits: Limits,
@@ -80,7 +78,6 @@ impl Guest {
         self.buckets.start();
         self.key.clear();
         self.key.push_str(key);
-        self.sent = 0;
         if let Some(wasi) = &mut self.wasi {
             wasi.begin();
         }
@@ -88,8 +85,9 @@ impl Guest {
 
     /// What belongs to WASI.
     pub(crate) fn wasi(&mut self) -> &mut Wasi {
-        let Guest { wasi, config, log, limits, outgoing, .. } = self;
-        wasi.get_or_insert_with(|| Box::new(Wasi::new(config, log, limits, Hooks::new(outgoing.clone()))))
+        let Guest { wasi, config, log, limits, outgoing, clock, .. } = self;
+        let make = || Wasi::new(config, log, limits, clock.clone(), Hooks::new(outgoing.clone()));
+        wasi.get_or_insert_with(|| Box::new(make()))
     }
 
     /// Why wasmtime ended this guest. A limit that it reached before the error takes precedence.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_objects::StateView;
+use shardloom_objects::bounds::WriteBounds;
+use shardloom_objects::transaction::Transaction;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
@@ -32,7 +34,6 @@ use crate::slots::{Slot, instances_max};
 use crate::stage::Stage;
 use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind};
 use crate::ticker::Ticker;
-use crate::transaction::{Transaction, WriteBounds};
 use crate::world::World;
 
 /// Bytes that a guest may pass to the host at once, in addition to a reply or a batch of changes: lengths and
@@ -177,7 +178,6 @@ impl HandlerInstance {
             recipients,
             spans,
             trace: CallTrace::default(),
-            sent: 0,
             wasi: None,
             limits: limits.clone(),
             outgoing,
@@ -213,7 +213,7 @@ impl HandlerInstance {
                 exports,
                 ticker: Arc::clone(&handler.ticker),
                 reply_bounds,
-                write_bounds: WriteBounds::new(limits),
+                write_bounds: limits.write_bounds(),
                 stack_bytes: handler.stack_bytes,
                 dead: false,
             }),

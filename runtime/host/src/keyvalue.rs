@@ -12,25 +12,19 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use shardloom_objects::StateError;
+use shardloom_objects::bounds::BATCH_BYTES_MAX;
+use shardloom_objects::call::Keys;
 use shardloom_objects::key_layout::Space;
+use shardloom_objects::transaction::Transaction;
 use wasmtime::component::{HasSelf, Linker, Resource};
 
 use crate::bindings::shard_handler::wasi;
 use crate::buckets::{Bucket, Cas};
 use crate::guest::Guest;
-use crate::limits::Limits;
-use crate::scan::SCAN_ROWS_MAX;
-use crate::transaction::{Transaction, after};
 
 /// Keys that one operation of `batch` may name, because the guest's clock does not tick while the host works
 /// for it.
 const BATCH_KEYS_MAX: usize = 1_000;
-
-/// One page of keys, and whether there may be more.
-struct Keys {
-    keys: Vec<String>,
-    more: bool,
-}
 
 /// The result of a bucket operation: its answer, or what was wrong with it, in words. The error outside ends
 /// the call.
@@ -79,17 +73,7 @@ impl Guest {
     /// The keys after this one, as many as fit in one answer.
     fn keys(&mut self, bucket: &Resource<Bucket>, last: Option<&str>) -> Answer<Keys> {
         let space = self.buckets.space(bucket)?;
-        let start = last.map(|last| after(last.as_bytes())).unwrap_or_default();
-        let page = match self.within(|transaction| transaction.scan_keys(&space, &start, SCAN_ROWS_MAX))? {
-            Ok(page) => page,
-            Err(words) => return Ok(Err(words)),
-        };
-        let text = |key: Bytes| {
-            String::from_utf8(key.into())
-                .map_err(|_| StateError::new("a key of a bucket is not text: nobody wrote it"))
-        };
-        let keys = page.rows.into_iter().map(|(key, _)| text(key)).collect::<Result<_, StateError>>()?;
-        Ok(Ok(Keys { keys, more: !page.complete }))
+        self.within(|call| call.keys(&space, last))
     }
 
     /// Adds to a number that is kept as decimal text.
@@ -99,17 +83,9 @@ impl Guest {
         key: &str,
         add: impl FnOnce(N) -> Option<N>,
     ) -> Answer<N> {
-        let number = match self.value(bucket, key)? {
-            Err(words) => return Ok(Err(words)),
-            Ok(None) => Some(N::default()),
-            Ok(Some(value)) => str::from_utf8(&value).ok().and_then(|text| text.parse().ok()),
-        };
-        let Some(number) = number else {
-            return Ok(Err("the value of the key is no number of this kind, in decimal".to_owned()));
-        };
-        let Some(sum) = add(number) else { return Ok(Err("the sum would not fit 64 bits".to_owned())) };
-        let put = self.put(bucket, key, sum.to_string().into_bytes())?;
-        Ok(put.map(|()| sum))
+        let space = self.buckets.space(bucket)?;
+        let sum = self.within(|call| call.add(&space, key, add))?;
+        Ok(sum.and_then(|sum| sum.map_err(|refused| refused.to_string())))
     }
 
     /// Reads values in the order of the keys.
@@ -128,9 +104,8 @@ impl Guest {
                 Err(words) => return Ok(Err(words)),
             };
             bytes += value.as_ref().map_or(0, Bytes::len);
-            if bytes as u64 > Limits::BATCH_BYTES_MAX {
-                let max = Limits::BATCH_BYTES_MAX;
-                return Ok(Err(format!("the values have more than {max} bytes: ask for fewer")));
+            if bytes as u64 > BATCH_BYTES_MAX {
+                return Ok(Err(format!("the values have more than {BATCH_BYTES_MAX} bytes: ask for fewer")));
             }
             values.push((key, value.map(Vec::from)));
         }

@@ -17,7 +17,7 @@
 //! - workloads: [`handler`], [`call`], [`stop`], and for components of wasi:http `http`, `streams`, [`fields`], `wasi`
 //!   and [`outgoing`]; over `guest`, `imports`, `bounds`, `memory`, `run_time`, `slots`, `ticker`, `turns`,
 //!   `background`, [`logs`], `bindings`;
-//! - a call's state, whose rows are those of [`shardloom_objects`]: `transaction`, `stage`, [`scan`]; over them
+//! - a call's state, whose rules are those of [`shardloom_objects`]: `stage`, and the imports that translate:
 //!   `plain_store`, `buckets`, `keyvalue`, `own_timers` with `clock`, `own_messages` with `recipients`, `own_expiry`;
 //! - plug-ins: [`shard_function`], [`weigher`], over `pure`.
 
@@ -31,7 +31,6 @@ pub mod logs;
 pub mod options;
 pub mod outgoing;
 pub mod refusal;
-pub mod scan;
 pub mod shard_function;
 pub mod stop;
 pub mod weigher;
@@ -70,7 +69,6 @@ mod spans;
 mod stage;
 mod streams;
 mod ticker;
-mod transaction;
 mod turns;
 mod wasi;
 
@@ -91,8 +89,8 @@ pub use outgoing::{AHEAD_BYTES_MAX, Outgoing, OutgoingBody, OutgoingError, Patie
 pub use outline::{Inspection, Standing, inspect};
 pub use recipients::Recipients;
 pub use refusal::Refusal;
-pub use scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shard_function::{ShardFunction, ShardFunctionError};
+pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shardloom_objects::{Scan, StateError, StateView, Write};
 pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};

@@ -1,6 +1,7 @@
 //! What one workload's guest may use. Each deploy may set it, within what a host allows at most.
 
 use serde::{Deserialize, Serialize};
+use shardloom_objects::bounds::{BATCH_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, WriteBounds};
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -63,6 +64,8 @@ pub struct LimitsError {
 
 impl Default for Limits {
     fn default() -> Limits {
+        let WriteBounds { key_bytes, value_bytes, changes, batch_bytes, state_bytes } =
+            WriteBounds::default();
         Limits {
             deadline_ms: 1_000,
             memory_bytes: 64 * MIB,
@@ -77,16 +80,11 @@ impl Default for Limits {
             log_bytes_per_s: 64 * KIB as u32,
             log_line_bytes: 8 * KIB as u32,
             handles: 10_000,
-            // The database stores whole keys in its nodes, and long ones slow down each look-up.
-            key_bytes: Self::KEY_BYTES_MAX,
-            // Held whole in memory, on its way and by the guest.
-            value_bytes: Self::VALUE_BYTES_MAX,
-            // What a replica applies in one step, before the next call's batch.
-            changes: 1_000,
-            // Two of the largest values.
-            batch_bytes: Self::BATCH_BYTES_MAX,
-            // What can move to another node within seconds, when the shard does.
-            state_bytes: 256 * MIB,
+            key_bytes,
+            value_bytes,
+            changes,
+            batch_bytes,
+            state_bytes,
         }
     }
 }
@@ -95,20 +93,11 @@ impl Limits {
     /// The most memory that a workload may ask for.
     pub const MEMORY_BYTES_MAX: u64 = 1024 * MIB;
 
-    /// The longest key of state, in bytes.
-    pub const KEY_BYTES_MAX: u32 = KIB as u32;
-
-    /// The longest value of state, in bytes.
-    pub const VALUE_BYTES_MAX: u32 = 8 * MIB as u32;
-
-    /// The most bytes that one call may change.
-    pub const BATCH_BYTES_MAX: u64 = 16 * MIB;
-
-    /// The longest body of a timer or message, in bytes: they are rows of the database, which takes 60 KiB.
-    pub const BODY_BYTES_MAX: u32 = 48 * KIB as u32;
-
-    /// Bytes of keys, timers and messages that one call may change: they are one entry of the log. Values need not be.
-    pub const ENTRY_BYTES_MAX: u64 = MIB;
+    /// What of them bounds writes.
+    pub fn write_bounds(&self) -> WriteBounds {
+        let Limits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, .. } = *self;
+        WriteBounds { key_bytes, value_bytes, changes, batch_bytes, state_bytes }
+    }
 
     /// Checks each limit against what a host allows.
     ///
@@ -127,10 +116,10 @@ impl Limits {
             ("log_bytes_per_s", self.log_bytes_per_s.into(), 0, 16 * MIB),
             ("log_line_bytes", self.log_line_bytes.into(), 0, 64 * KIB),
             ("handles", self.handles.into(), 0, 100_000),
-            ("key_bytes", self.key_bytes.into(), 1, Self::KEY_BYTES_MAX.into()),
-            ("value_bytes", self.value_bytes.into(), 0, Self::VALUE_BYTES_MAX.into()),
+            ("key_bytes", self.key_bytes.into(), 1, KEY_BYTES_MAX.into()),
+            ("value_bytes", self.value_bytes.into(), 0, VALUE_BYTES_MAX.into()),
             ("changes", self.changes.into(), 0, 10_000),
-            ("batch_bytes", self.batch_bytes, 0, Self::BATCH_BYTES_MAX),
+            ("batch_bytes", self.batch_bytes, 0, BATCH_BYTES_MAX),
             ("state_bytes", self.state_bytes, 0, 64 * 1024 * MIB),
         ];
         match rows.into_iter().find(|(_, value, min, max)| value < min || value > max) {

@@ -1,12 +1,12 @@
 //! `shardloom:shard/store`: the workload's state as the guest has it, key by key and in order.
 
 use bytes::Bytes;
+use shardloom_objects::bounds::Refused;
 use shardloom_objects::key_layout::Space;
 
 use crate::bindings::shard_handler::shardloom::shard::store;
 use crate::guest::Guest;
 use crate::stage::Closed;
-use crate::transaction::Refused;
 use store::StoreError;
 
 impl store::Host for Guest {
@@ -38,14 +38,17 @@ impl store::Host for Guest {
 }
 
 /// Whether a change was accepted. A read that fails has no error to return, so it traps.
-fn taken(result: Result<Result<(), Refused>, Closed>) -> Result<(), StoreError> {
+pub(crate) fn taken(result: Result<Result<(), Refused>, Closed>) -> Result<(), StoreError> {
     result.map_err(|Closed| StoreError::Closed)?.map_err(StoreError::from)
 }
 
 impl From<Refused> for StoreError {
     fn from(refused: Refused) -> StoreError {
         match refused {
-            Refused::TooLarge(words) => StoreError::TooLarge(words),
+            // The interface has no other case with words.
+            Refused::TooLarge(words) | Refused::Invalid(words) | Refused::NotGranted(words) => {
+                StoreError::TooLarge(words)
+            }
             Refused::Quota(_) => StoreError::QuotaExceeded,
         }
     }

@@ -4,8 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use shardloom_objects::StateError;
-
-use crate::transaction::Transaction;
+use shardloom_objects::transaction::Transaction;
 
 /// What a guest's state is at this moment; a clone is the same.
 #[derive(Clone, Default)]

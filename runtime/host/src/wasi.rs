@@ -19,6 +19,7 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError};
 use wasmtime_wasi::{WasiCtx, WasiCtxView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView};
 
+use crate::clock::Clock;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
 use crate::outgoing::Hooks;
@@ -47,6 +48,7 @@ impl Wasi {
         config: &BTreeMap<String, String>,
         log: &InstanceLog,
         limits: &Limits,
+        clock: Clock,
         hooks: Hooks,
     ) -> Wasi {
         let mut table = ResourceTable::new();
@@ -60,6 +62,7 @@ impl Wasi {
             .envs(&variables.collect::<Vec<_>>())
             .stdout(Lines::new("stdout", log, limits))
             .stderr(Lines::new("stderr", log, limits))
+            .wall_clock(clock)
             .max_random_size(RANDOM_BYTES_MAX)
             .allow_tcp(false)
             .allow_udp(false)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::expiry::{by_time, expired_until, of_row, of_value, time_of, value_of};
+use crate::expiry::{Gone, by_time, expired_until, of_row, of_value, time_of, value_of};
 use crate::object::object_of;
 use crate::rows::Kind;
 use crate::state::{StateError, StateView, Write};
@@ -27,8 +27,10 @@ pub fn with_expiry(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write
         }
         match now {
             Some(now) => {
+                // By a clock that is behind that of a sweep, the value would be gone before its time.
+                let now = Gone::read(view, object)?.map_or(now, |gone| now.max(gone.until.saturating_add(1)));
                 changes.push(Write { key: by_time(object, now, key), value: Some(Bytes::new()) });
-                changes.extend(set.cloned());
+                changes.push(Write { key: row, value: Some(Bytes::copy_from_slice(&now.to_be_bytes())) });
                 first = first.min(Some((now, object))).or(Some((now, object)));
             }
             None if before.is_some() => changes.push(Write { key: row, value: None }),
@@ -52,12 +54,16 @@ fn alarm(view: &dyn StateView, object: &str, time: u64) -> Result<Option<Write>,
     name.write(Some(&Timer::of_host(time))).map(Some)
 }
 
-/// What becomes of that timer once it has fired: it waits for the next value that expires.
+/// What becomes of that timer once it has fired: it goes on with the sweep, or waits for the next value
+/// that expires.
 ///
 /// # Errors
 /// The state cannot be read.
 pub fn next_alarm(view: &dyn StateView, object: &str) -> Result<Write, StateError> {
     let name = TimerName { key: object, name: EXPIRING };
+    if let Some(gone) = Gone::read(view, object)? {
+        return name.write(Some(&Timer::of_host(gone.until)));
+    }
     let all = expired_until(object, u64::MAX);
     let next = view.scan(&all.start, Some(&all.end), 1, 0)?;
     let next = next.first().and_then(|(row, _)| of_row(object, row));

@@ -48,17 +48,19 @@ pub fn delivered(
 ) -> Result<(Vec<Arriving>, Option<Write>), StateError> {
     let channel = Channel { workload: &delivery.from, shard: delivery.from_shard, origin: delivery.origin };
     let mark = view.get(&channel.mark())?.as_deref().and_then(MessageName::from_bytes);
-    let (mut arriving, mut last) = (Vec::new(), None);
+    let (mut new, mut last) = (Vec::new(), None);
     for (name, sent) in delivery.messages.iter().filter(|(name, _)| name.is_new(rules, mark)) {
         last = Some(name);
-        if let Some(Sent { from, to, method, body, .. }) = Some(decode(sent)?).filter(&wanted) {
-            let from = Some((delivery.from.clone(), from));
-            arriving
-                .push((to, Arrived { from, method, headers: Vec::new(), body, ticket: None, trouble: None }));
-        }
+        new.extend(Some(decode(sent)?).filter(&wanted).map(|sent| arriving(&delivery.from, sent)));
     }
     let mark = last.map(|name| Write { key: channel.mark(), value: Some(name.to_bytes().to_vec().into()) });
-    Ok((arriving, mark))
+    Ok((new, mark))
+}
+
+/// A message that this workload has sent, as it arrives.
+pub fn arriving(workload: &str, Sent { from, to, method, body, .. }: Sent) -> Arriving {
+    let from = Some((workload.to_owned(), from));
+    (to, Arrived { from, method, headers: Vec::new(), body, ticket: None, trouble: None })
 }
 
 /// Has messages wait, behind all others.

@@ -9,10 +9,15 @@
 //! - [`rows`]: every kind of row; [`key_layout`] and [`object`]: those that a guest reaches;
 //! - [`timers`], [`messages`], [`expiry`] with [`expiring`], [`parts`], [`replies`]: the bytes of each kind,
 //!   and what changes with it; [`inbox`]: what becomes of messages that arrive;
-//! - [`turns`]: what runs next on a node, by what its [`looks`] find.
+//! - [`transaction`] with [`bounds`] and [`scan`]: what a call sees and may write; [`call`]: its other imports;
+//! - [`sweep`]: how what has expired goes; [`unexpired`]: what calls see meanwhile;
+//! - [`turns`]: what runs next on a node, by what its [`looks`] find;
+//! - [`world`]: all of it for one workload, without a node, for the tests of handlers.
 
 #![forbid(unsafe_code)]
 
+pub mod bounds;
+pub mod call;
 pub mod expiring;
 pub mod expiry;
 pub mod inbox;
@@ -24,8 +29,13 @@ pub mod object;
 pub mod parts;
 pub mod replies;
 pub mod rows;
+pub mod scan;
 pub mod state;
+pub mod sweep;
 pub mod timers;
+pub mod transaction;
 pub mod turns;
+pub mod unexpired;
+pub mod world;
 
 pub use state::{Scan, StateError, StateView, Write};

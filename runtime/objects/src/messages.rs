@@ -21,6 +21,7 @@
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::messages::MessageName;
@@ -75,6 +76,14 @@ pub struct Arrived {
     pub ticket: Option<u64>,
     /// Why its last try has failed, if it has.
     pub trouble: Option<String>,
+}
+
+impl Arrived {
+    /// Who calls, as its guest is told; none where a client has sent it.
+    pub fn sender(&self) -> Option<String> {
+        let (workload, key) = self.from.as_ref()?;
+        Some(format!("message {workload} {}", utf8_percent_encode(key, NON_ALPHANUMERIC)))
+    }
 }
 
 /// From or to where messages go: those of one channel arrive in order.

@@ -14,10 +14,11 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::expiry::EXPIRY;
 use crate::rows::Kind;
-use crate::state::{StateError, Write};
+use crate::state::{StateError, StateView, Write};
 
 /// Bytes of a part: as many as a value has that is not divided.
 pub const PART_BYTES: usize = 48 << 10;
@@ -30,6 +31,9 @@ const NAMING_BYTES: usize = 64;
 /// Bytes of parts in one batch. The next one follows when it is committed: so whoever writes something small waits
 /// for this much at most.
 const BATCH_BYTES: usize = 2 * PART_BYTES;
+
+/// Values whose parts are removed when an epoch begins, at most: more than the calls write that are under way at once.
+const NAMELESS_MAX: usize = 10_000;
 
 const PART: u8 = 2;
 const NAMED: u8 = 3;
@@ -57,6 +61,30 @@ pub struct Divided {
     pub replaced: Vec<Parts>,
 }
 
+/// A batch of a call that writes values in parts.
+#[derive(Debug)]
+pub enum Batch {
+    /// Parts. The next batch follows when this one is committed.
+    Parts(Vec<Write>),
+    /// The call's own.
+    Call(Vec<Write>),
+}
+
+impl Divided {
+    /// Its batches in the order in which they are logged (rule 38). What it has replaced is removed after them.
+    pub fn batches(&self, rules: impl Rules) -> Vec<Batch> {
+        let rows = self.values.iter().flat_map(|(parts, value)| parts.rows(value));
+        let is_kept =
+            |row: &Write| rules.holds(Rule::PartsAreFound) || !row.key.starts_with(&[EXPIRY, NAMELESS]);
+        let mut rows = rows.filter(is_kept);
+        let mut batches: Vec<Batch> =
+            std::iter::from_fn(|| next_batch(&mut rows)).map(Batch::Parts).collect();
+        let at = if rules.holds(Rule::PartsBeforeValue) { batches.len() } else { 0 };
+        batches.insert(at, Batch::Call(self.writes.clone()));
+        batches
+    }
+}
+
 /// Reads a row of the workload's state on the shard.
 pub type Read<'a> = dyn Fn(&[u8]) -> Result<Option<Bytes>, StateError> + 'a;
 
@@ -76,13 +104,13 @@ impl Parts {
     }
 
     /// What such a row says.
-    pub fn of_nameless(key: &[u8], value: &[u8]) -> Option<Parts> {
+    fn of_nameless(key: &[u8], value: &[u8]) -> Option<Parts> {
         let id = key.strip_prefix(&[EXPIRY, NAMELESS])?.try_into().ok()?;
         Some(Parts { id, count: u16::from_be_bytes(value.try_into().ok()?) })
     }
 
     /// The rows of a value's parts, after the one that says that no value names them yet.
-    pub fn rows(&self, value: &Bytes) -> Vec<Write> {
+    fn rows(&self, value: &Bytes) -> Vec<Write> {
         let part = |number: u16| {
             let start = usize::from(number) * PART_BYTES;
             let part = value.slice(start..value.len().min(start + PART_BYTES));
@@ -102,9 +130,13 @@ impl Parts {
     }
 }
 
-/// The rows that say which parts no value names.
-pub fn all_nameless() -> (Bytes, Bytes) {
-    (Bytes::from_static(&[EXPIRY, NAMELESS]), Bytes::from_static(&[EXPIRY, NAMELESS + 1]))
+/// The parts that no value names: whoever owns the shard next removes them.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn nameless(view: &dyn StateView) -> Result<Vec<Parts>, StateError> {
+    let rows = view.scan(&[EXPIRY, NAMELESS], Some(&[EXPIRY, NAMELESS + 1]), NAMELESS_MAX, usize::MAX)?;
+    Ok(rows.iter().filter_map(|(key, value)| Parts::of_nameless(key, value)).collect())
 }
 
 /// The rows that name the parts of values, for the values from one key to another, both included.
@@ -271,9 +303,7 @@ mod tests {
 
     /// What the next epoch does before its first call.
     fn tidy(rows: &mut Rows) {
-        let (start, end) = all_nameless();
-        let nameless: Vec<Parts> =
-            rows.range(start..end).filter_map(|(key, value)| Parts::of_nameless(key, value)).collect();
+        let nameless = nameless(&crate::memory::Rows(rows.clone())).unwrap();
         nameless.iter().for_each(|parts| apply(rows, &parts.removal()));
     }
 

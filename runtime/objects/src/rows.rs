@@ -96,6 +96,16 @@ impl Kind {
     }
 }
 
+/// Begins the rows that say what has [expired](crate::expiry::Gone).
+pub(crate) const GONE: [u8; 2] = [Kind::BesideValue as u8, 5];
+/// The lowest level of formats whose builds know them.
+pub const GONE_SINCE: u32 = 9;
+
+/// The lowest level of formats whose builds keep a row right; none for one of a newer build.
+pub fn level(row: &[u8]) -> Option<u32> {
+    if row.starts_with(&GONE) { Some(GONE_SINCE) } else { Kind::of(row).map(Kind::level) }
+}
+
 /// The first key after this one.
 pub fn after(row: &[u8]) -> Bytes {
     [row, &[0]].concat().into()

@@ -136,6 +136,11 @@ impl Timer {
 }
 
 impl TimerName<'_> {
+    /// Who calls, as its guest is told.
+    pub fn sender(&self) -> String {
+        format!("timer {}", self.name)
+    }
+
     /// The key of the timer's row.
     pub fn row(&self) -> Bytes {
         self.after(&[TIMERS])

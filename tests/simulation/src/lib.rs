@@ -20,5 +20,6 @@ pub mod objects;
 pub mod parts;
 pub mod random;
 pub mod rules;
+mod shard_log;
 pub mod tasks;
 pub mod timers;

@@ -1,67 +1,26 @@
 //! A value in parts, while its shard changes its owner between any two batches: it is there whole, and parts that nobody
-//! needs are not kept for ever.
+//! needs are not kept for ever. The batches are those of [`shardloom_objects::parts`].
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 
-use shardloom_sharding::protocol::rules::{Rule, Rules};
+use bytes::Bytes;
+use shardloom_objects::memory::Rows;
+use shardloom_objects::parts::{Batch, PART_BYTES, Parts, divide, nameless, whole};
+use shardloom_objects::{StateView, Write};
 
 use crate::cluster::Violation;
 use crate::random::Random;
 use crate::rules::Without;
+use crate::shard_log::ShardLog;
 
 /// Things that happen in a run.
-const STEPS: usize = 200;
-/// Parts of a value.
-const PARTS: u64 = 2;
-
-/// What the shard keeps. Values are known by the numbers of their parts' ids.
-#[derive(Clone, Debug, Default)]
-struct State {
-    value: Option<u64>,
-    parts: BTreeSet<(u64, u64)>,
-    nameless: BTreeSet<u64>,
-}
-
-/// A batch of a write.
-#[derive(Clone, Copy, Debug)]
-enum Batch {
-    Part(u64, u64),
-    /// The call's own batch.
-    Value(u64),
-    /// Removes the parts of an id.
-    Remove(u64),
-}
-
-impl State {
-    fn apply(&mut self, batch: Batch, rules: Without) {
-        match batch {
-            Batch::Part(id, part) => {
-                self.parts.insert((id, part));
-                if self.value != Some(id) && rules.holds(Rule::PartsAreFound) {
-                    self.nameless.insert(id);
-                }
-            }
-            Batch::Value(id) => {
-                self.nameless.remove(&id);
-                self.nameless.extend(self.value.replace(id));
-            }
-            Batch::Remove(id) => {
-                self.parts.retain(|(of, _)| *of != id);
-                self.nameless.remove(&id);
-            }
-        }
-    }
-}
-
-/// The batches of a write, the last one first.
-fn write(rules: Without, id: u64, before: Option<u64>) -> Vec<Batch> {
-    let mut batches: Vec<Batch> = (0..PARTS).map(|part| Batch::Part(id, part)).collect();
-    let at = if rules.holds(Rule::PartsBeforeValue) { batches.len() } else { 0 };
-    batches.insert(at, Batch::Value(id));
-    batches.extend(before.map(Batch::Remove));
-    batches.reverse();
-    batches
-}
+const STEPS: usize = 100;
+/// The value's key.
+const KEY: &[u8] = b"\0photo";
+/// The sizes that it has in turn: in no parts, in one batch of them, and in two.
+const SIZES: [usize; 3] = [10, PART_BYTES + 1, 2 * PART_BYTES + 1];
+/// What the rows take that name a value's parts, in bytes at most.
+const NAME_BYTES_MAX: u64 = 200;
 
 /// Runs one seed.
 ///
@@ -69,41 +28,50 @@ fn write(rules: Without, id: u64, before: Option<u64>) -> Vec<Batch> {
 /// A value lacks a part, or parts are left.
 pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
-    // The state after each batch that may still be lost; the first one is committed.
-    let mut log = vec![State::default()];
-    let (mut writing, mut next) = (Vec::new(), 0);
+    let values = SIZES.map(|bytes| Bytes::from(vec![bytes as u8; bytes]));
+    let (mut log, mut writing) = (ShardLog::new(), VecDeque::new());
     for step in 0..STEPS {
-        let mut state = log[log.len() - 1].clone();
         match random.range(0, 9) {
             0..=5 => {
                 if writing.is_empty() {
-                    next += 1;
-                    writing = write(rules, next, state.value);
+                    let value = &values[random.range(0, SIZES.len() as u64 - 1) as usize];
+                    writing = batches(rules, log.rows(), value, step)?;
                 }
-                if let Some(batch) = writing.pop() {
-                    state.apply(batch, rules);
-                    log.push(state);
-                }
+                log.write(writing.pop_front().unwrap_or_default());
             }
-            6 | 7 if log.len() > 1 => drop(log.remove(0)),
-            6 | 7 => {}
+            6 | 7 => log.commit_one(),
             _ => {
-                // Another owner, which has what is committed and perhaps more.
-                log.truncate(random.range(1, log.len() as u64) as usize);
+                log.change_owner(&mut random);
                 writing.clear();
-                let mut state = log[log.len() - 1].clone();
-                for id in state.nameless.clone() {
-                    state.apply(Batch::Remove(id), rules);
-                }
-                let needed: BTreeSet<(u64, u64)> =
-                    state.value.iter().flat_map(|id| (0..PARTS).map(|part| (*id, part))).collect();
-                if state.parts != needed {
-                    let found = &state.parts;
-                    return Err(Violation(format!("step {step}: parts {found:?} are kept, not {needed:?}")));
-                }
-                log.push(state);
+                log.write(nameless(log.rows())?.iter().flat_map(Parts::removal).collect());
+                check(log.rows(), &values).map_err(|wrong| Violation(format!("step {step}: {}", wrong.0)))?;
             }
         }
+    }
+    Ok(())
+}
+
+/// The batches of a write, in order.
+fn batches(
+    rules: Without,
+    rows: &Rows,
+    value: &Bytes,
+    step: usize,
+) -> Result<VecDeque<Vec<Write>>, Violation> {
+    let write = Write { key: Bytes::from_static(KEY), value: Some(value.clone()) };
+    let divided = divide(&|key| rows.get(key), vec![write], || Ok((step as u128).to_be_bytes()))?;
+    let own = divided.batches(rules).into_iter().map(|(Batch::Parts(rows) | Batch::Call(rows))| rows);
+    Ok(own.chain(divided.replaced.iter().map(Parts::removal)).collect())
+}
+
+fn check(rows: &Rows, written: &[Bytes]) -> Result<(), Violation> {
+    let value = whole(&|key| rows.get(key), KEY)?;
+    let bytes = value.as_ref().map_or(0, Bytes::len) as u64;
+    if value.is_some_and(|value| !written.contains(&value)) {
+        return Err(Violation(format!("nobody has written this value of {bytes} bytes")));
+    }
+    if rows.bytes() > bytes + NAME_BYTES_MAX {
+        return Err(Violation(format!("{} bytes are kept for a value of {bytes}", rows.bytes())));
     }
     Ok(())
 }

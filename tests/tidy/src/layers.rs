@@ -32,7 +32,7 @@ const MAY_NAME: [(&str, &[&str]); 13] = [
     ("runtime/transport", &["sharding", "protocol"]),
     ("runtime/discovery", &[]),
     ("runtime/host", &["sharding", "protocol", "objects"]),
-    ("runtime/cli", &["sharding", "protocol", "control", "api", "transport", "host"]),
+    ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "transport", "host"]),
     ("runtime/cluster", &["sharding", "protocol", "control", "store", "transport", "discovery", "host"]),
     (
         "runtime/node",

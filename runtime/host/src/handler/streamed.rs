@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_objects::StateView;
+use shardloom_objects::transaction::Transaction;
 use tokio::sync::oneshot;
 use tokio::time::sleep_until;
 
@@ -13,7 +14,6 @@ use crate::call::{CallEnd, CallError, Request};
 use crate::http::Passage;
 use crate::stop::TimeoutKind;
 use crate::streams::{Broken, Streams};
-use crate::transaction::Transaction;
 
 impl HandlerInstance {
     /// Runs one call of a component of wasi:http and streams its bodies; the body in the request itself is

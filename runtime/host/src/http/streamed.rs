@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use http_body::Body;
+use shardloom_objects::transaction::Transaction;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::unconstrained;
 use tokio::time::timeout;
@@ -25,7 +26,6 @@ use crate::run_time::Clock;
 use crate::stage::Stage;
 use crate::stop::cut;
 use crate::streams::{Broken, IncomingBody, Part};
-use crate::transaction::Transaction;
 
 /// The path of a response to its caller.
 pub(crate) struct Passage {

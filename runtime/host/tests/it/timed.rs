@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use shardloom_host::Clock;
 use shardloom_host::{Failure, Limits};
@@ -14,7 +15,7 @@ use crate::state::State;
 /// A clock that stands at this time.
 fn at(time: &Arc<AtomicU64>) -> Clock {
     let time = Arc::clone(time);
-    Clock::new(move || time.load(Ordering::Relaxed))
+    Clock::new(move || Duration::from_millis(time.load(Ordering::Relaxed)))
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Empty, Full};
 use shardloom_host::{
-    CallError, GuestTrap, LimitHit, Limits, Outgoing, OutgoingBody, OutgoingError, Patience, Sent,
+    CallError, Clock, GuestTrap, LimitHit, Limits, Outgoing, OutgoingBody, OutgoingError, Patience, Sent,
     TimeoutKind,
 };
 
@@ -189,4 +189,13 @@ async fn requests_go_out_by_the_one_who_grants_them_and_by_nobody_else() {
         "http://a.example/else",
     ];
     assert_eq!(sent, expected);
+}
+
+#[tokio::test]
+async fn the_wall_clock_of_a_component_is_the_one_that_its_timers_go_by() {
+    let clock = Clock::new(|| Duration::from_secs(200 * 365 * 24 * 3600));
+    let (fixture, state) = (Fixture { clock, ..Fixture::new() }, State::default());
+    let mut instance = fixture.instance("web-faulty").await;
+    let (_, world) = send(&state, &mut instance, web("GET", "/world", "")).await;
+    assert!(world.contains("year 2170 "), "{world}");
 }

@@ -2,7 +2,7 @@
 //! answer to the next it counts on by its own monotonic clock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use shardloom_control::Level;
 use tokio::sync::Notify;
@@ -23,6 +23,8 @@ pub struct ClusterTime {
 
 /// Clocks that are set by NTP go back by less, in milliseconds.
 const SET_BACK_MS: u64 = 500;
+/// What members tell is rounded, in milliseconds: a guest must not see the time go back for that.
+const ROUNDED_MS: u64 = 2;
 
 impl Default for ClusterTime {
     fn default() -> ClusterTime {
@@ -36,14 +38,22 @@ impl Default for ClusterTime {
 }
 
 impl ClusterTime {
-    /// Milliseconds since 1970; none as long as not enough members have told.
-    pub fn now(&self) -> Option<u64> {
+    /// What it is; none as long as not enough members have told.
+    pub fn since_1970(&self) -> Option<Duration> {
         let then = self.then.load(Ordering::Relaxed);
-        (then > 0).then(|| then.saturating_add(self.elapsed()))
+        (then > 0).then(|| Duration::from_millis(then) + self.began.elapsed())
+    }
+
+    /// The same in milliseconds.
+    pub fn now(&self) -> Option<u64> {
+        self.since_1970().map(|now| now.as_millis() as u64)
     }
 
     /// Notes what it is at this moment.
     pub fn set(&self, now: u64) {
+        if self.now().is_some_and(|before| before.abs_diff(now) <= ROUNDED_MS) {
+            return;
+        }
         if self.now().is_some_and(|before| before > now.saturating_add(SET_BACK_MS)) {
             self.set_back.fetch_add(1, Ordering::Relaxed);
         }

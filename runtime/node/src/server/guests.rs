@@ -13,6 +13,7 @@ use shardloom_host::{
     HandlerInstance, Host, LoadError, Place, PreparedHandler, Setting, ShardFunction, SharedLog, SpanSink,
     Weigher,
 };
+use shardloom_objects::bounds::WriteBounds;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{ComponentRole, PeerReply, PeerRequest, Trial};
 use shardloom_protocol::workload::WorkloadLimits;
@@ -351,17 +352,18 @@ impl<K: Hash + Eq> Gates<K> {
 /// A workload's limits: the host's defaults, and where the manifest differs.
 pub fn limits(wanted: &WorkloadLimits) -> host::Limits {
     let default = host::Limits::default();
+    let WriteBounds { key_bytes, value_bytes, changes, batch_bytes, state_bytes } = WriteBounds::of(wanted);
     host::Limits {
         deadline_ms: wanted.deadline_ms.unwrap_or(default.deadline_ms),
         memory_bytes: wanted.memory_bytes.unwrap_or(default.memory_bytes),
         table_elements: wanted.table_elements.unwrap_or(default.table_elements),
         reply_bytes: wanted.reply_bytes.unwrap_or(default.reply_bytes),
         log_bytes_per_s: wanted.log_bytes_per_s.unwrap_or(default.log_bytes_per_s),
-        key_bytes: wanted.key_bytes.unwrap_or(default.key_bytes),
-        value_bytes: wanted.value_bytes.unwrap_or(default.value_bytes),
-        changes: wanted.changes.unwrap_or(default.changes),
-        batch_bytes: wanted.batch_bytes.unwrap_or(default.batch_bytes),
-        state_bytes: wanted.state_bytes.unwrap_or(default.state_bytes),
+        key_bytes,
+        value_bytes,
+        changes,
+        batch_bytes,
+        state_bytes,
         ..default
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shardloom_control::Level;
-use shardloom_objects::rows::Kind;
+use shardloom_objects::rows;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::peer::TransferRefusal;
 use shardloom_protocol::shard_file::decode_rows;
@@ -77,7 +77,7 @@ impl<'a> Restored<'a> {
 
 /// Refuses rows that some member would not keep right.
 fn is_known(batch: &WriteBatch, formats: Level) -> Result<(), TransferRefusal> {
-    let levels = batch.changes.iter().filter_map(|change| Kind::of(&change.key)).map(Kind::level);
+    let levels = batch.changes.iter().filter_map(|change| rows::level(&change.key));
     let Some(needed) = levels.max().filter(|needed| *needed > formats.0) else { return Ok(()) };
     Err(TransferRefusal::Refused(format!(
         "the state of {} needs formats of level {needed}, and this cluster is at level {}: upgrade all its \
@@ -153,5 +153,11 @@ mod tests {
     fn parts_of_values_are_not_taken_while_a_member_does_not_know_them() {
         let batch = &batches(rows(&[(b"\x01w\0photo", 0), (b"\x01w\x0f\x03\0photo", 20)])).unwrap()[0];
         assert_eq!([6, 7].map(|level| is_known(batch, Level(level)).is_ok()), [false, true]);
+    }
+
+    #[test]
+    fn nor_is_the_row_that_says_what_has_expired() {
+        let batch = &batches(rows(&[(b"\x01w\x0f\x05ada", 20)])).unwrap()[0];
+        assert_eq!([8, 9].map(|level| is_known(batch, Level(level)).is_ok()), [false, true]);
     }
 }

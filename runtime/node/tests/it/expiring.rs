@@ -108,5 +108,7 @@ async fn values_with_long_keys_that_expire_together_go_in_batches_that_the_log_t
     let batch = WriteBatch { request: 0, workload: "w".to_owned(), changes, reply: None, idempotency: None };
     state.write(&batch).await.unwrap();
     assert_eq!(call(&client, "a", "kept", &format!("{:01000}", 449)).await, "-");
-    assert!(batch.encoded_bytes() > 1 << 20 && state.writes() > 2, "their keys fill more than one batch");
+    assert!(batch.encoded_bytes() > 1 << 20, "their keys fill more than one batch");
+    until("all are removed", || state.scan("w", &[0], Some(&[1]), 1, 0).unwrap().is_empty()).await;
+    until("nothing is left of them", || own_rows(&world, "a") == 0).await;
 }

@@ -363,3 +363,37 @@ async fn a_call_for_a_silent_owner_waits_for_the_next_one() {
     });
     assert_eq!((reply.text(), reply.header("shardloom-node")), ("1", "0000000000000003"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_has_not_run_is_carried_out_however_many_others_the_shard_has_had_meanwhile() {
+    let world = World::start(2).await;
+    let (client, key) = (world.client(0), key_of(&world, 1));
+    client.deploy("counter").await;
+    world.change(|view| propose(view, [shard(&key)]));
+    let (reply, ()) = tokio::join!(client.call("counter", &key, "add", b"5"), async {
+        until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
+        world.state(shard(&key)).remember(Memory::Since(std::time::SystemTime::now()));
+        world.change(|view| commit(view, 1, [shard(&key)]));
+    });
+    assert_eq!((reply.status, reply.text()), (200, "5"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guest_ends_with_its_epoch_and_its_call_waits_for_the_next_owner() {
+    let world = World::start(2).await;
+    let (client, key) = (world.client(0), key_of(&world, 1));
+    client.deploy_within("scripted", &serde_json::json!({ "deadline_ms": 600_000 })).await;
+    let owner = &world.server(1).metrics;
+    let moved = async {
+        until("the guest runs", || owner.instances.get() == 1).await;
+        world.change(|view| propose(view, [shard(&key)]));
+        world.state(shard(&key)).end_epoch();
+        until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
+    };
+    tokio::select! {
+        reply = client.call_with("scripted", &key, "", &[("shardloom-timeout-ms", "60000")], b"loop") => {
+            panic!("{}", reply.text())
+        }
+        () = moved => assert_eq!(world.in_flight(1), 0),
+    }
+}

@@ -55,6 +55,15 @@ async fn a_value_of_8_mib_comes_back_and_leaves_nothing_when_it_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_call_may_write_two_of_the_largest_values_under_the_longest_keys() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    deploy(&client, "scripted", "object").await;
+    let script = "set-bytes a*1024 8388608\nset-bytes b*1024 8388608\n";
+    assert_eq!(call(&client, "a", "", script.as_bytes()).await, b"ok\nok\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_call_may_change_16_mib_and_reads_them_in_their_order() {
     let world = World::start(1).await;
     let client = world.client(0);

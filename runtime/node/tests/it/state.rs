@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -13,6 +14,7 @@ use shardloom_objects::memory::Rows;
 use shardloom_protocol::batch::WriteBatch;
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::{Epoch, Position, Tail};
+use shardloom_sharding::requests::RequestId;
 use tokio::sync::{oneshot, watch};
 
 #[derive(Default)]
@@ -35,18 +37,15 @@ pub(crate) enum Memory {
     Whole,
     NoReplies,
     Nothing,
+    /// Only those that were taken after this time.
+    Since(SystemTime),
 }
 
 /// One shard's state.
+#[derive(Default)]
 pub(crate) struct TestState {
     log: Mutex<Log>,
-    committed: watch::Sender<Position>,
-}
-
-impl Default for TestState {
-    fn default() -> TestState {
-        TestState { log: Mutex::default(), committed: watch::Sender::new(Position(0)) }
-    }
+    committed: Mutex<watch::Sender<Position>>,
 }
 
 impl TestState {
@@ -87,7 +86,7 @@ impl TestState {
             log.replies.insert(batch.request, (last, reply.clone()));
         }
         if !log.held {
-            self.committed.send_replace(last);
+            self.committed.lock().unwrap().send_replace(last);
         }
         last
     }
@@ -102,11 +101,17 @@ impl TestState {
         self.log.lock().unwrap().last.0 as usize
     }
 
+    /// Tells who has opened it that their epoch is over.
+    pub(crate) fn end_epoch(&self) {
+        let next = watch::Sender::new(self.last());
+        *self.committed.lock().unwrap() = next;
+    }
+
     /// Commits everything, from now on at once.
     pub(crate) fn commit(&self) {
         let mut log = self.log.lock().unwrap();
         log.held = false;
-        self.committed.send_replace(log.last);
+        self.committed.lock().unwrap().send_replace(log.last);
     }
 }
 
@@ -190,14 +195,16 @@ impl ShardState for TestState {
     }
 
     fn committed(&self) -> watch::Receiver<Position> {
-        self.committed.subscribe()
+        self.committed.lock().unwrap().subscribe()
     }
 
     fn earlier(&self, request: u128) -> Result<Earlier, StateError> {
         let log = self.log.lock().unwrap();
+        let taken = UNIX_EPOCH + Duration::from_micros(RequestId(request).number());
         Ok(match (log.replies.get(&request), log.memory) {
             (_, Memory::Nothing) => Earlier::Unknown,
-            (Some((at, reply)), Memory::Whole) => Earlier::Replied(*at, reply.clone()),
+            (_, Memory::Since(since)) if taken < since => Earlier::Unknown,
+            (Some((at, reply)), Memory::Whole | Memory::Since(_)) => Earlier::Replied(*at, reply.clone()),
             (Some((at, _)), Memory::NoReplies) => Earlier::CarriedOut(*at),
             (None, _) => Earlier::Nothing,
         })

@@ -10,6 +10,12 @@ use super::disk::Value;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub String);
 
+impl From<shardloom_objects::StateError> for Violation {
+    fn from(error: shardloom_objects::StateError) -> Violation {
+        Violation(error.to_string())
+    }
+}
+
 /// What a client could know when it sent a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Invoked {

@@ -15,6 +15,9 @@ const SEEDS_MIN: u64 = 100;
 /// The most seeds; `simulate --seeds` runs more.
 const SEEDS_MAX: u64 = 3000;
 
+/// Seeds of each world of objects.
+const SEEDS: u64 = 10_000;
+
 #[test]
 fn clusters_keep_every_promise_and_come_back() {
     let start = Instant::now();
@@ -68,7 +71,7 @@ fn clocks_that_stood_still_break_no_promise() {
 
 #[test]
 fn calls_of_tasks_that_come_and_go_count_once_each() {
-    for seed in 1..=2000 {
+    for seed in 1..=SEEDS {
         let outcome = tasks::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
@@ -76,7 +79,7 @@ fn calls_of_tasks_that_come_and_go_count_once_each() {
 
 #[test]
 fn timers_fire_once_and_not_too_early_and_none_stands_still() {
-    for seed in 1..=10_000 {
+    for seed in 1..=SEEDS {
         let outcome = timers::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
@@ -84,7 +87,7 @@ fn timers_fire_once_and_not_too_early_and_none_stands_still() {
 
 #[test]
 fn messages_are_carried_out_once_and_in_order() {
-    for seed in 1..=2000 {
+    for seed in 1..=SEEDS {
         let outcome = messages::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
@@ -92,7 +95,7 @@ fn messages_are_carried_out_once_and_in_order() {
 
 #[test]
 fn a_value_that_has_expired_does_not_come_back() {
-    for seed in 1..=2000 {
+    for seed in 1..=SEEDS {
         let outcome = expiry::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
@@ -107,7 +110,7 @@ fn an_old_copy_of_a_disk_that_nobody_notices_does_not_pass() {
 
 #[test]
 fn a_value_in_parts_is_whole_and_leaves_nothing() {
-    for seed in 1..=2000 {
+    for seed in 1..=SEEDS {
         let outcome = parts::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
@@ -115,7 +118,7 @@ fn a_value_in_parts_is_whole_and_leaves_nothing() {
 
 #[test]
 fn objects_lose_nothing_that_they_share_and_tell_nothing_that_never_was() {
-    for seed in 1..=2000 {
+    for seed in 1..=SEEDS {
         let outcome = objects::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }

@@ -17,8 +17,7 @@ use crate::server::fabric::Permit;
 use crate::server::problem::Code;
 use crate::server::state::ShardState;
 
-/// Results of one shard task that wait at most; beyond that, no further call starts. Fewer than the replies that a replica keeps of a shard
-/// (`shardloom_cluster::shards::state`): so none is forgotten while its caller may have to ask the next owner.
+/// Results of one shard task that wait at most; beyond that, no further call starts: a task must not run far ahead of its disks.
 pub const GATED_MAX: usize = 64;
 
 /// A result that waits.

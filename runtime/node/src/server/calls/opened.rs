@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use shardloom_host::{Setting, StateError, StateView};
 use shardloom_objects::expiry::{self, EXPIRY};
 use shardloom_objects::object::ObjectState;
-use shardloom_objects::parts::{Parts, all_nameless, names_of};
+use shardloom_objects::parts::{Parts, nameless, names_of};
+use shardloom_objects::unexpired::Unexpired;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::MutexGuard;
@@ -17,9 +18,6 @@ use crate::server::fabric::Fabric;
 use crate::server::guests;
 use crate::server::state::{ShardState, WorkloadState};
 use crate::server::view::{Edition, View, Workload};
-
-/// Values whose parts are removed when an epoch begins, at most: more than the calls write that are under way at once.
-const NAMELESS_MAX: usize = 10_000;
 
 /// What calls of one workload share on a shard, under one epoch.
 pub struct Opened {
@@ -66,11 +64,9 @@ impl Beside {
         if !any(&[EXPIRY], &[EXPIRY + 1])? {
             return Ok(Beside::default());
         }
-        let (start, end) = all_nameless();
-        let nameless = view.scan(&start, Some(&end), NAMELESS_MAX, usize::MAX)?;
-        let nameless = nameless.iter().filter_map(|(key, value)| Parts::of_nameless(key, value)).collect();
+        let nameless = nameless(view)?;
         let (start, end) = names_of(&[], &[u8::MAX]);
-        Ok(Beside { expires: any(&expiry::ALL[0], &expiry::ALL[1])?, divided: any(&start, &end)?, nameless })
+        Ok(Beside { expires: expiry::is_used(view)?, divided: any(&start, &end)?, nameless })
     }
 }
 
@@ -80,9 +76,18 @@ impl Opened {
         self.epoch == epoch && self.erased == view.erasures.last(workload)
     }
 
-    /// What one call for this key sees.
-    pub fn view_of(&self, scope: StateScope, key: &str) -> Arc<dyn StateView> {
-        let all = Arc::clone(&self.view);
+    /// Completes when the shard is not served under this epoch any more.
+    pub async fn ended(&self) {
+        let mut committed = self.state.committed();
+        while committed.changed().await.is_ok() {}
+    }
+
+    /// What one call for this key sees, where values that have expired up to that time may still be there.
+    pub fn view_of(&self, scope: StateScope, key: &str, gone_until: Option<u64>) -> Arc<dyn StateView> {
+        let mut all: Arc<dyn StateView> = self.view.clone();
+        if let Some(until) = gone_until {
+            all = Arc::new(Unexpired::new(all, until));
+        }
         match scope {
             StateScope::Shard => all,
             StateScope::Object => Arc::new(ObjectState::beside(all, key, Arc::clone(&self.reserved))),

@@ -234,6 +234,7 @@ impl CallRouter {
                     self.wait(&view, shard, trip, AFTER_REFUSAL).await?;
                 }
             }
+            trip.renew_id(&self.ids);
         }
     }
 

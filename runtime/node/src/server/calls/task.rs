@@ -49,14 +49,11 @@ use crate::server::state::{NotWritten, ShardState};
 use crate::server::view::{View, Workload};
 pub use context::TaskContext;
 use dividing::{remove, write};
+use expiring::expire;
 pub use job::Job;
-pub use warm::Warm;
 use warm::{Ran, to_host};
+pub use warm::{Warm, holds_shard_max};
 use writing::Changes;
-
-/// The longest that one call may hold its shard, waiting for a thread included. The caller's own deadline does not count
-/// here: a hurried caller would throw the guest's memory away for all others.
-const CALL_HOLDS_SHARD_MAX: Duration = Duration::from_secs(60);
 
 /// How long a call waits at most until this node has heard what time it is for timers: members that do not answer must not
 /// keep it from serving.
@@ -296,9 +293,6 @@ impl ShardTask {
     ) -> Ended {
         let nothing = |outcome, upto| Ended { outcome, wrote: Wrote::Nothing, upto };
         let state = &*opened.state;
-        let view = opened.view_of(workload.spec.state_scope, &needs.request.key);
-        // What the guest reserves of the quota stays reserved until it is written.
-        let _reserved = Arc::clone(&view);
         let run = Run::new(Arc::clone(workload), needs.errand.way(&needs.request), needs.request.called());
         let allowed = allow(&needs.by, run, &seen.access);
         let request = match &allowed {
@@ -351,13 +345,19 @@ impl ShardTask {
         {
             Box::pin(remove(&self.context, job, opened, &parts)).await;
         }
+        let mut gone_until = None;
         if !job.arrives && opened.may_expire().unwrap_or(true) {
-            let expired = Box::pin(self.expire((job, workload, opened), &needs.request.key)).await;
-            if let Err(error) = expired {
-                let at = (job.permit.epoch(), workload.version);
-                return self.ended(workload, Err(error), Ok(Ok(timer::done())), at, state.last());
+            match Box::pin(expire(&self.context, (job, workload, opened), needs)).await {
+                Ok(until) => gone_until = until,
+                Err(error) => {
+                    let at = (job.permit.epoch(), workload.version);
+                    return self.ended(workload, Err(error), Ok(Ok(timer::done())), at, state.last());
+                }
             }
         }
+        let view = opened.view_of(workload.spec.state_scope, &needs.request.key, gone_until);
+        // What the guest reserves of the quota stays reserved until it is written.
+        let _reserved = Arc::clone(&view);
         match &needs.errand {
             Errand::Call => {}
             Errand::Mend(changes) => {
@@ -389,7 +389,8 @@ impl ShardTask {
             return self.stream((job, &request, &allowed), warm, streams, (opened, view)).await;
         }
         let guest_request = to_host(&request);
-        let Ran { warm, answer, writes } = self.carry_out((job, &allowed), warm, guest_request, view).await;
+        let ran = self.carry_out((job, &allowed, opened), warm, guest_request, view).await;
+        let Some(Ran { warm, answer, writes }) = ran else { return nothing(Outcome::NotRun, Position(0)) };
         let _ = job.ran.set(Instant::now());
         let (epoch, version) = (warm.epoch, warm.edition.version);
         let is_dropped = !writes.is_empty() && needs.request.is_preflight();

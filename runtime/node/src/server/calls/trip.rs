@@ -13,13 +13,14 @@ use super::attempt::Attempt;
 use super::errand::Errand;
 use super::exchange::Exchange;
 use super::in_flight::Room;
+use super::request_ids::{OpenRequest, RequestIds};
 use crate::server::allow::Identity;
 use crate::server::view::{View, Workload};
 
 /// A call as it was taken.
 #[derive(Debug, Clone)]
 pub struct Taken {
-    /// The same on every attempt: by it the shard's log knows whether the call was carried out.
+    /// The same from the first attempt on that may have run: by it the shard's log knows whether the call was carried out.
     pub id: u128,
     /// The workload's name.
     pub workload: String,
@@ -56,6 +57,8 @@ pub struct Trip {
     pub waited: Waited,
     /// Whether an earlier attempt may have been carried out.
     pub attempt: Attempt,
+    /// Keeps the id open that has taken the place of its first one.
+    renewed: Option<OpenRequest>,
 }
 
 /// Whether a call has had to wait for its shard.
@@ -94,6 +97,14 @@ impl Trip {
         self.taken.key_from.as_ref().zip(key_from).is_some_and(|(found, now)| found.part() != now.part())
     }
 
+    /// Gives a call that has certainly not run a new id. A shard can't tell whether an old one was carried out, if
+    /// very many calls came after it.
+    pub fn renew_id(&mut self, ids: &Arc<RequestIds>) {
+        if self.attempt == Attempt::First {
+            self.taken.id = self.renewed.insert(ids.begin()).id();
+        }
+    }
+
     /// A call that a client has sent here.
     pub fn new(taken: Taken) -> Trip {
         let travel = Travel { epoch: Epoch(0), hops: 0 };
@@ -105,6 +116,7 @@ impl Trip {
             changed: None,
             waited: Waited::No,
             attempt: Attempt::First,
+            renewed: None,
         }
     }
 }

@@ -19,13 +19,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::server::allow::Identity;
 use crate::server::calls::errand::Errand;
+use crate::server::calls::task::holds_shard_max;
 use crate::server::calls::trip::{Step, Taken};
 use crate::server::node_server::NodeServer;
 use crate::server::state::{ShardState, WorkloadState};
 use crate::server::view::View;
 
-/// How long a timer's call may wait for its turn and run, before it is queued again.
-const CALL_MAX: Duration = Duration::from_secs(60);
 /// The pause before this node looks again whether it serves a shard that it owns.
 const SERVED_SOON: Duration = Duration::from_millis(20);
 /// The longest pause: the cluster's time may be set right meanwhile.
@@ -227,7 +226,7 @@ async fn fire(server: &NodeServer, place: &Place, row: &[u8]) -> bool {
         by: Identity::Node(view.this_node),
         exchange: None,
         room: None,
-        deadline: Instant::now() + CALL_MAX,
+        deadline: Instant::now() + holds_shard_max(&workload.on(place.shard)),
     };
     let ended = server.router.run_here(place.shard, workload, &taken).await;
     matches!(ended, Step::Done(Ok(answer)) if answer.said.is_ok())

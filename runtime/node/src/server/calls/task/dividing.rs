@@ -1,9 +1,13 @@
 //! Writes what a call has changed. Of large values the parts go first, in batches that leave room in the log for others (rule 38).
 
-use shardloom_host::{Limits, StateError, StateView};
-use shardloom_objects::parts::{Divided, PART_BYTES, Parts, UNDIVIDED_BYTES_MAX, divide, fit, next_batch};
+use std::mem::take;
+
+use shardloom_host::{StateError, StateView};
+use shardloom_objects::bounds::ENTRY_BYTES_MAX;
+use shardloom_objects::parts::{Batch, PART_BYTES, Parts, UNDIVIDED_BYTES_MAX, divide, fit, next_batch};
 use shardloom_objects::rows::Kind;
 use shardloom_sharding::ids::Position;
+use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::timeout_at;
 
 use super::submitting::{submit, to_log};
@@ -23,7 +27,7 @@ pub(super) async fn write(
         return write_undivided((context, job, opened), changes, reply).await;
     }
     if context.fabric.view().formats.0 < Kind::BesideValue.level() {
-        let entry_max = Limits::ENTRY_BYTES_MAX as usize;
+        let entry_max = ENTRY_BYTES_MAX as usize;
         if fit(&changes.writes, entry_max) {
             return write_undivided((context, job, opened), changes, reply).await;
         }
@@ -39,25 +43,33 @@ pub(super) async fn write(
 /// The same where a value is in parts, or has to be.
 async fn write_divided(
     (context, job, opened): (&TaskContext, &Job, &Opened),
-    changes: Changes<'_>,
+    mut changes: Changes<'_>,
     reply: (u64, &GuestReply),
 ) -> Result<Wrote, NotWritten> {
     let read = |key: &[u8]| opened.view.get(key);
-    let Divided { values, writes, replaced } = divide(&read, changes.writes, id)?;
-    let new: Vec<Parts> = values.iter().map(|(parts, _)| *parts).collect();
+    let divided = divide(&read, take(&mut changes.writes), id)?;
+    let new: Vec<Parts> = divided.values.iter().map(|(parts, _)| *parts).collect();
     if !new.is_empty() {
         opened.note_divided()?;
     }
-    let mut rows = values.iter().flat_map(|(parts, value)| parts.rows(value));
     let written = async {
-        while let Some(next) = next_batch(&mut rows) {
-            submit(context, job, opened, to_log(next), None).await?;
-            committed(job, opened, opened.state.last()).await?;
+        let mut wrote = Wrote::Nothing;
+        for batch in divided.batches(AllRules) {
+            match batch {
+                Batch::Parts(rows) => {
+                    submit(context, job, opened, to_log(rows), None).await?;
+                    committed(job, opened, opened.state.last()).await?;
+                }
+                Batch::Call(writes) => {
+                    let changes = Changes { writes, ..take(&mut changes) };
+                    wrote = write_undivided((context, job, opened), changes, reply).await?;
+                }
+            }
         }
-        write_undivided((context, job, opened), Changes { writes, ..changes }, reply).await
+        Ok(wrote)
     }
     .await;
-    remove(context, job, opened, if written.is_ok() { &replaced } else { &new }).await;
+    remove(context, job, opened, if written.is_ok() { &divided.replaced } else { &new }).await;
     written
 }
 

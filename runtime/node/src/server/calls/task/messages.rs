@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 use shardloom_host::{Request, StateError, StateView, Write};
 use shardloom_objects::inbox::{self, Arriving};
@@ -221,11 +220,7 @@ fn ticket(request: u128) -> u64 {
 
 /// What the guest gets.
 fn request_of(workload: &Workload, key: &str, message: &Arrived) -> Request {
-    let from = message
-        .from
-        .as_ref()
-        .map(|(workload, key)| format!("message {workload} {}", utf8_percent_encode(key, NON_ALPHANUMERIC)));
-    let mut request = stored_request(workload, key, (&message.method, &message.body), from);
+    let mut request = stored_request(workload, key, (&message.method, &message.body), message.sender());
     request.headers.extend(message.headers.iter().cloned());
     request
 }

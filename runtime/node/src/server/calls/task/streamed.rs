@@ -11,8 +11,7 @@ use shardloom_sharding::ids::ShardId;
 use tokio::sync::oneshot;
 
 use super::{
-    CALL_HOLDS_SHARD_MAX, Changes, Counts, Ended, Job, Opened, ShardTask, Warm, Wrote, outcome, to_host,
-    write,
+    Changes, Counts, Ended, Job, Opened, ShardTask, Warm, Wrote, holds_shard_max, outcome, to_host, write,
 };
 use crate::server::allow::AllowedRun;
 use crate::server::calls::version_counts::HTTP_ERRORS_FROM;
@@ -39,7 +38,7 @@ impl ShardTask {
     ) -> Ended {
         let (epoch, version) = (warm.epoch, warm.edition.version);
         let started = Instant::now();
-        let until = job.deadline.min(started + CALL_HOLDS_SHARD_MAX);
+        let until = job.deadline.min(started + holds_shard_max(workload));
         let guest = Streaming {
             warm,
             lines: Arc::clone(self.context.guests.lines()),

@@ -68,7 +68,7 @@ impl ShardTask {
                 return match name.name {
                     MESSAGES => self.next_message(call, (key, now), view).await,
                     EXPIRING => {
-                        // What had expired is gone: that comes before each call.
+                        // A step of the sweep comes before each call, and so before this one.
                         let writes = match next_alarm(&*opened.view, name.key) {
                             Ok(alarm) => vec![alarm],
                             Err(error) => {
@@ -100,8 +100,7 @@ impl ShardTask {
         let at = (job.permit.epoch(), workload.version);
         let late = now.saturating_sub(timer.schedule.due.unwrap_or(now));
         self.context.metrics.timers.observe(Duration::from_millis(late).as_secs_f64());
-        let from = Some(format!("timer {}", name.name));
-        let request = stored_request(workload, name.key, (&timer.method, &timer.body), from);
+        let request = stored_request(workload, name.key, (&timer.method, &timer.body), Some(name.sender()));
         let Tried { warm, answer, writes } = self.try_stored((job, workload, opened), request, view).await;
         let Some((run, why)) = self.how(workload, &answer) else {
             return self.ended(workload, Ok(Wrote::Nothing), answer, at, opened.state.last());
@@ -149,17 +148,16 @@ impl ShardTask {
         // A request to another host cannot be taken back, and the call that has stored this one still may be.
         let sends_requests = workload.spec.grants.iter().any(|grant| matches!(grant, Grant::Http { .. }));
         if sends_requests && let Err(error) = committed(job, opened, opened.state.last()).await {
-            let problem = Problem::new(Code::Overloaded, error.to_string());
-            return Tried { warm: None, answer: Err(problem), writes: Vec::new() };
+            return Tried::in_vain(Problem::new(Code::Overloaded, error.to_string()));
         }
         opened.count_near_quota(workload).await;
         match self.warm_up(workload, opened).await {
-            Ok(warm) => {
-                let Ran { warm, answer, writes } = self.carry_out((job, workload), warm, request, view).await;
-                Tried { warm: Some(warm), answer, writes }
-            }
+            Ok(warm) => match self.carry_out((job, workload, opened), warm, request, view).await {
+                Some(Ran { warm, answer, writes }) => Tried { warm: Some(warm), answer, writes },
+                None => Tried::in_vain(Problem::new(Code::Overloaded, NotWritten::NotServed.to_string())),
+            },
             // A guest may fail as soon as it is made.
-            Err(problem) => Tried { warm: None, answer: Err(problem), writes: Vec::new() },
+            Err(problem) => Tried::in_vain(problem),
         }
     }
 }
@@ -172,6 +170,13 @@ pub(super) struct Tried {
     pub(super) answer: Answered,
     /// What it has changed.
     pub(super) writes: Vec<Write>,
+}
+
+impl Tried {
+    /// No guest has answered.
+    fn in_vain(problem: Problem) -> Tried {
+        Tried { warm: None, answer: Err(problem), writes: Vec::new() }
+    }
 }
 
 /// Writes what a timer is from now on, none if it is over, and what its call has changed.

@@ -16,7 +16,7 @@ use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, Position};
 
-use super::{CALL_HOLDS_SHARD_MAX, Job, Opened, Seen, ShardTask, outcome};
+use super::{Job, Opened, Seen, ShardTask, outcome};
 use crate::server::allow::AllowedRun;
 use crate::server::guests;
 use crate::server::outgoing::GrantedHosts;
@@ -74,6 +74,15 @@ impl Warm {
 /// How long before its caller gives up a call is ended that is under way. Of a short time it is a tenth.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
+/// How long a call may wait, for a thread or for other hosts, beyond the time that it may compute.
+const CALL_WAITS_MAX: Duration = Duration::from_secs(59);
+
+/// The longest that one call may hold its shard. The caller's own deadline does not count here: a hurried
+/// caller would throw the guest's memory away for all others.
+pub fn holds_shard_max(workload: &Workload) -> Duration {
+    Duration::from_millis(guests::limits(&workload.spec.limits).deadline_ms.into()) + CALL_WAITS_MAX
+}
+
 /// What a guest has answered, or why it has not.
 pub(super) type Answered = Result<Result<GuestReply, GuestFailure>, Problem>;
 
@@ -86,16 +95,17 @@ pub(super) struct Ran {
 }
 
 impl ShardTask {
-    /// Has an instance carry out a request.
+    /// Has an instance carry out a request. None if the epoch ends first: the guest is ended with it, since it
+    /// could write nothing, and its caller is better off at the next owner.
     pub(super) async fn carry_out(
         &mut self,
-        (job, workload): (&Job, &AllowedRun),
+        (job, workload, opened): (&Job, &AllowedRun, &Opened),
         warm: Warm,
         request: Request,
         view: Arc<dyn StateView>,
-    ) -> Ran {
+    ) -> Option<Ran> {
         let started = Instant::now();
-        let mut until = started + CALL_HOLDS_SHARD_MAX;
+        let mut until = started + holds_shard_max(workload);
         let in_time = job.deadline - ANSWER_TIME.min((job.deadline - started) / 10);
         // Nobody else has a use for the instance, and the caller hears what has become of its writes.
         let is_callers = !workload.keeps_instances() && in_time < until;
@@ -103,12 +113,17 @@ impl ShardTask {
             until = in_time;
         }
         let is_web = request.http.is_some();
-        let (warm, CallEnd { result, writes }) = warm.call(request, until, view).await;
+        let ended = tokio::select! {
+            biased;
+            ended = warm.call(request, until, view) => Some(ended),
+            () = opened.ended() => None,
+        };
         self.load.ran(started.elapsed());
+        let (warm, CallEnd { result, writes }) = ended?;
         let is_late = is_callers && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
         let answer = self.told(workload, result);
         let answer = if is_late { answer.map_err(outcome::by_callers_deadline) } else { answer };
-        Ran { warm, answer: if is_web { outcome::of_web(answer) } else { answer }, writes }
+        Some(Ran { warm, answer: if is_web { outcome::of_web(answer) } else { answer }, writes })
     }
 
     /// What a call has come to. Of one that was ended in its midst more is in the guest's log, and its caller hears where.
@@ -165,11 +180,11 @@ impl ShardTask {
         Ok(Warm { instance, epoch, edition, memory_bytes_max, _counted })
     }
 
-    /// By what timers are due that guests set.
+    /// The time that guests read, and by which their timers are due.
     fn clock(&self) -> Clock {
         let (time, own) = (Arc::clone(&self.context.time), Clock::default());
         // Calls wait until it is known: the machine's own is for clusters whose members are not all of this build.
-        Clock::new(move || time.now().unwrap_or_else(|| own.now()))
+        Clock::new(move || time.since_1970().unwrap_or_else(|| own.since_1970()))
     }
 
     /// Where the spans of guests go.

@@ -2,16 +2,14 @@
 //! must be equal.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
-use shardloom_objects::key_layout::Space;
-use shardloom_objects::{StateError, StateView};
 
-use super::{Refused, Transaction, WriteBounds, after};
+use super::{Refused, Space, StateError, StateView, Transaction, WriteBounds, after};
+use crate::memory::Rows;
 use crate::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 
 const BOUNDS: WriteBounds = WriteBounds {
@@ -24,11 +22,12 @@ const BOUNDS: WriteBounds = WriteBounds {
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-struct Rows(Map);
+/// Rows that are never asked for more than one answer has.
+struct Paged(Rows);
 
-impl StateView for Rows {
+impl StateView for Paged {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        Ok(self.0.get(key).cloned())
+        self.0.get(key)
     }
 
     fn scan(
@@ -39,20 +38,11 @@ impl StateView for Rows {
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         assert!(rows > 0 && rows <= SCAN_ROWS_MAX && bytes > 0 && bytes <= SCAN_BYTES_MAX);
-        let end = end.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut found, mut found_bytes) = (Vec::new(), 0);
-        for (key, value) in self.0.range::<[u8], _>((Bound::Included(start), end)) {
-            if found.len() == rows || found_bytes >= bytes {
-                break;
-            }
-            found_bytes += key.len() + value.len();
-            found.push((key.clone(), value.clone()));
-        }
-        Ok(found)
+        self.0.scan(start, end, rows, bytes)
     }
 
     fn bytes(&self) -> u64 {
-        bytes(&self.0)
+        self.0.bytes()
     }
 }
 
@@ -115,6 +105,7 @@ fn word(result: &Result<(), Refused>) -> &'static str {
         Ok(()) => "taken",
         Err(Refused::TooLarge(_)) => "too large",
         Err(Refused::Quota(_)) => "quota",
+        Err(Refused::Invalid(_) | Refused::NotGranted(_)) => "not for values",
     }
 }
 
@@ -153,7 +144,7 @@ proptest! {
             .map(|(key, bytes)| (space.key(&key), Bytes::from(vec![b'o'; bytes])))
             .collect();
         before.extend(neighbours.map(|space| (space.key(b""), Bytes::from_static(b"not ours"))));
-        let mut transaction = Transaction::new(Arc::new(Rows(before.clone())), BOUNDS);
+        let mut transaction = Transaction::new(Arc::new(Paged(Rows(before.clone()))), BOUNDS);
         let mut changes: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
         for step in steps {
             let (key, value) = match step {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use shardloom_objects::key_layout::Space;
+use crate::key_layout::Space;
 
 /// The most rows of one answer to a scan, whatever limit the guest names, because the host holds them until
 /// the guest has them.
@@ -13,11 +13,11 @@ pub const SCAN_BYTES_MAX: usize = 1 << 20;
 
 /// One answer to a scan.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Page {
+pub struct Page {
     /// Keys, as the guest knows them, and values.
-    pub(crate) rows: Vec<(Bytes, Bytes)>,
+    pub rows: Vec<(Bytes, Bytes)>,
     /// Whether there are no more; if not, there may be.
-    pub(crate) complete: bool,
+    pub complete: bool,
 }
 
 /// An answer that is being put together; keys as the state has them.

@@ -2,6 +2,9 @@
 //!
 //! Only the changes of a call that was answered outlive it. The limits on a call's changes also limit the
 //! memory; repeated writes to one key count once.
+//!
+//! A function here fails where the state cannot be read, which ends the call. What it refuses changes nothing, and the call
+//! goes on. Timers, messages and the rest are in [`call`](crate::call).
 
 #[cfg(test)]
 mod model;
@@ -12,15 +15,16 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shardloom_objects::expiry::of_value;
-use shardloom_objects::key_layout::Space;
-use shardloom_objects::{Scan, StateError, StateView, Write};
 
-use crate::limits::Limits;
+use crate::bounds::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Refused, WriteBounds};
+use crate::expiry::of_value;
+use crate::key_layout::Space;
+use crate::rows::after;
 use crate::scan::{Filling, Page};
+use crate::state::{Scan, StateError, StateView, Write};
 
 /// What a call has done so far.
-pub(crate) struct Transaction {
+pub struct Transaction {
     view: Arc<dyn StateView>,
     bounds: WriteBounds,
     changes: BTreeMap<Bytes, Change>,
@@ -36,6 +40,8 @@ pub(crate) struct Transaction {
     reserved_bytes: u64,
     /// Writes and removals so far, including repeated ones.
     writes: u64,
+    /// Messages that it has sent.
+    pub(crate) sent: u32,
 }
 
 /// The final change to a key.
@@ -59,51 +65,9 @@ enum Kind {
     Whole,
 }
 
-/// What a workload may write.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct WriteBounds {
-    key_bytes: u32,
-    value_bytes: u32,
-    changes: u32,
-    batch_bytes: u64,
-    state_bytes: u64,
-}
-
-/// Why a change was refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Refused {
-    /// Over a limit, which the text names.
-    TooLarge(String),
-    /// Over the bytes of state that a workload may keep on a shard.
-    Quota(u64),
-}
-
-impl WriteBounds {
-    pub(crate) fn new(limits: &Limits) -> WriteBounds {
-        WriteBounds {
-            key_bytes: limits.key_bytes,
-            value_bytes: limits.value_bytes,
-            changes: limits.changes,
-            batch_bytes: limits.batch_bytes,
-            state_bytes: limits.state_bytes,
-        }
-    }
-
-    fn check_sizes(&self, key: &[u8], value: &[u8]) -> Result<(), Refused> {
-        for (what, bytes, name, max) in [
-            ("key", key.len(), "key_bytes", self.key_bytes),
-            ("value", value.len(), "value_bytes", self.value_bytes),
-        ] {
-            if bytes as u64 > u64::from(max) {
-                return Err(Refused::TooLarge(format!("the {what} has {bytes} bytes; {name} allows {max}")));
-            }
-        }
-        Ok(())
-    }
-}
-
 impl Transaction {
-    pub(crate) fn new(view: Arc<dyn StateView>, bounds: WriteBounds) -> Transaction {
+    /// One that has changed nothing.
+    pub fn new(view: Arc<dyn StateView>, bounds: WriteBounds) -> Transaction {
         Transaction {
             view,
             bounds,
@@ -114,13 +78,14 @@ impl Transaction {
             entry_bytes: 0,
             reserved_bytes: 0,
             writes: 0,
+            sent: 0,
         }
     }
 
     /// The value of a key now, the call's own writes included.
-    pub(crate) fn get(&self, space: &Space, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+    pub fn get(&self, space: &Space, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         // A key that could not have been written is not looked up.
-        if key.len() as u64 > u64::from(Limits::KEY_BYTES_MAX) {
+        if key.len() as u64 > u64::from(KEY_BYTES_MAX) {
             return Ok(None);
         }
         let key = space.key(key);
@@ -131,12 +96,12 @@ impl Transaction {
     }
 
     /// The number of this call's write that produced a key's value; 0 if the call has not changed it.
-    pub(crate) fn stamp(&self, space: &Space, key: &[u8]) -> u64 {
+    pub fn stamp(&self, space: &Space, key: &[u8]) -> u64 {
         self.changes.get(&space.key(key)).map_or(0, |change| change.stamp)
     }
 
     /// Accepts a write, or refuses it and changes nothing.
-    pub(crate) fn set(
+    pub fn set(
         &mut self,
         space: &Space,
         key: &[u8],
@@ -171,8 +136,8 @@ impl Transaction {
         if let Err(refused) = self.bounds.check_sizes(&[], guests) {
             return Ok(Err(refused));
         }
-        if guests.len() as u64 > u64::from(Limits::BODY_BYTES_MAX) {
-            let (bytes, max) = (guests.len(), Limits::BODY_BYTES_MAX);
+        if guests.len() as u64 > u64::from(BODY_BYTES_MAX) {
+            let (bytes, max) = (guests.len(), BODY_BYTES_MAX);
             let words = format!("the body has {bytes} bytes; timers and messages take at most {max}");
             return Ok(Err(Refused::TooLarge(words)));
         }
@@ -180,7 +145,7 @@ impl Transaction {
     }
 
     /// Accepts a removal, or refuses it and changes nothing.
-    pub(crate) fn delete(&mut self, space: &Space, key: &[u8]) -> Result<Result<(), Refused>, StateError> {
+    pub fn delete(&mut self, space: &Space, key: &[u8]) -> Result<Result<(), Refused>, StateError> {
         self.change(space, key, None)
     }
 
@@ -214,7 +179,7 @@ impl Transaction {
         let set_bytes = |value: &Option<Bytes>| if value.is_some() { row_bytes(value) } else { 0 };
         let batch_bytes =
             self.batch_bytes - before.map_or(0, |change| row_bytes(&change.value)) + row_bytes(&value);
-        if batch_bytes > self.bounds.batch_bytes {
+        if batch_bytes > self.bounds.batch_bytes_with_keys() {
             let max = self.bounds.batch_bytes;
             let words =
                 format!("the changes of this call have {batch_bytes} bytes; batch_bytes allows {max}");
@@ -227,10 +192,10 @@ impl Transaction {
         let entry_bytes = self.entry_bytes
             - before.map_or(0, |change| entry_bytes(&change.value, change.kind))
             + entry_bytes(&value, kind);
-        if entry_bytes > Limits::ENTRY_BYTES_MAX {
+        if entry_bytes > ENTRY_BYTES_MAX {
             let words = format!(
                 "the keys, timers and messages of this call have {entry_bytes} bytes; a call takes at most {}",
-                Limits::ENTRY_BYTES_MAX
+                ENTRY_BYTES_MAX
             );
             return Ok(Err(Refused::TooLarge(words)));
         }
@@ -280,7 +245,7 @@ impl Transaction {
 
     /// Reads rows in order, the call's own writes included, from `start` and before `end`; at most
     /// `rows_max`.
-    pub(crate) fn scan(
+    pub fn scan(
         &self,
         space: &Space,
         start: &[u8],
@@ -324,8 +289,13 @@ impl Transaction {
         }
     }
 
+    /// Whether the call has changed nothing.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
     /// The changes of the call, sorted by key.
-    pub(crate) fn into_writes(self) -> Vec<Write> {
+    pub fn into_writes(self) -> Vec<Write> {
         let write = |(key, change): (Bytes, Change)| Write { key, value: change.value };
         let mut writes: Vec<Write> = self.changes.into_iter().map(write).collect();
         if !self.expires.is_empty() {
@@ -336,11 +306,6 @@ impl Transaction {
         }
         writes
     }
-}
-
-/// The next key after this one.
-pub(crate) fn after(key: &[u8]) -> Bytes {
-    [key, &[0]].concat().into()
 }
 
 /// Bytes that a key and its value have in the state.
@@ -354,16 +319,5 @@ impl fmt::Debug for Transaction {
             .field("changes", &self.changes.len())
             .field("batch_bytes", &self.batch_bytes)
             .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::TooLarge(words) => f.write_str(words),
-            Refused::Quota(bytes) => {
-                write!(f, "the workload would keep more on this shard than state_bytes allows, {bytes}")
-            }
-        }
     }
 }

@@ -1,0 +1,228 @@
+//! What a guest can do beside plain reads and writes: each import is one function here. Whoever runs the guest, a node or
+//! the [world](crate::world) of its tests, only translates.
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use shardloom_sharding::timers::{EVERY_MS_MIN, Schedule};
+
+use crate::bounds::Refused;
+use crate::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
+use crate::messages::{Sent, encode};
+use crate::rows::after;
+use crate::scan::SCAN_ROWS_MAX;
+use crate::state::StateError;
+use crate::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX, NAME_BYTES_MAX, Timer, TimerName};
+use crate::transaction::Transaction;
+
+/// What a guest is answered, or why it is refused. The error outside ends its call.
+pub type Answer<T> = Result<Result<T, Refused>, StateError>;
+
+/// When a timer is due, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub enum Due {
+    /// So long from now.
+    After(u64),
+    /// So long after the beginning of 1970.
+    At(u64),
+    /// Again and again, with so long in between.
+    Every(u64),
+}
+
+/// One page of the keys of a bucket.
+#[derive(Debug)]
+pub struct Keys {
+    /// In order.
+    pub keys: Vec<String>,
+    /// Whether there may be more.
+    pub more: bool,
+}
+
+/// The bucket of this name.
+///
+/// # Errors
+/// The name is too long.
+pub fn bucket(name: &str) -> Result<Space, Refused> {
+    Space::bucket(name).ok_or_else(|| {
+        let bytes = name.len();
+        Refused::TooLarge(format!(
+            "the bucket's name has {bytes} bytes; at most {BUCKET_NAME_BYTES_MAX} are taken"
+        ))
+    })
+}
+
+impl Transaction {
+    /// Writes a value that is gone at this time: into a bucket, or into the plain state.
+    pub fn set_expiring(&mut self, into: Option<&str>, key: &[u8], value: Vec<u8>, time: u64) -> Answer<()> {
+        if into.is_some() && str::from_utf8(key).is_err() {
+            return Ok(Err(Refused::Invalid(
+                "the key of a bucket is text, and this one is not UTF-8".into(),
+            )));
+        }
+        match into.map_or_else(|| Ok(Space::plain()), bucket) {
+            Ok(space) => self.set_until(&space, key, value, time),
+            Err(refused) => Ok(Err(refused)),
+        }
+    }
+
+    /// The keys of a bucket after this one, as many as fit in one answer.
+    pub fn keys(&self, bucket: &Space, last: Option<&str>) -> Result<Keys, StateError> {
+        let start = last.map(|last| after(last.as_bytes())).unwrap_or_default();
+        let page = self.scan_keys(bucket, &start, SCAN_ROWS_MAX)?;
+        let keys = page.rows.into_iter().map(|(key, _)| text(key, "a key of a bucket"));
+        Ok(Keys { keys: keys.collect::<Result<_, _>>()?, more: !page.complete })
+    }
+
+    /// Adds to a number that is kept as decimal text.
+    pub fn add<N: Default + Display + FromStr>(
+        &mut self,
+        bucket: &Space,
+        key: &str,
+        add: impl FnOnce(N) -> Option<N>,
+    ) -> Answer<N> {
+        let invalid = |words: &str| Ok(Err(Refused::Invalid(words.to_owned())));
+        let number = match self.get(bucket, key.as_bytes())? {
+            None => Some(N::default()),
+            Some(value) => str::from_utf8(&value).ok().and_then(|text| text.parse().ok()),
+        };
+        let Some(number) = number else {
+            return invalid("the value of the key is no number of this kind, in decimal");
+        };
+        let Some(sum) = add(number) else { return invalid("the sum would not fit 64 bits") };
+        Ok(self.set(bucket, key.as_bytes(), sum.to_string().into_bytes())?.map(|()| sum))
+    }
+
+    /// Sets a timer of the call's key, in place of the one of its name.
+    pub fn set_timer(
+        &mut self,
+        TimerName { key, name }: TimerName<'_>,
+        (due, now): (Due, u64),
+        method: String,
+        body: Bytes,
+    ) -> Answer<()> {
+        let checked = check_owner(key).and(check_name(name)).and(check_method("timer", &method));
+        let timer = match checked.and_then(|()| schedule(due, now)) {
+            Ok(schedule) => Timer::new(schedule, method, body),
+            Err(words) => return Ok(Err(Refused::Invalid(words))),
+        };
+        self.set_around(&Space::timers(key), name.as_bytes(), timer.encode()?, &timer.body)
+    }
+
+    /// Removes a timer of the call's key; says whether there was one.
+    pub fn cancel_timer(&mut self, TimerName { key, name }: TimerName<'_>) -> Answer<bool> {
+        let space = Space::timers(key);
+        if check_owner(key).and(check_name(name)).is_err() || self.get(&space, name.as_bytes())?.is_none() {
+            return Ok(Ok(false));
+        }
+        Ok(self.delete(&space, name.as_bytes())?.map(|()| true))
+    }
+
+    /// A page of the timers of the call's key with their names, from the first after this one.
+    pub fn timers(
+        &self,
+        key: &str,
+        last: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(String, Timer)>, StateError> {
+        if check_owner(key).is_err() {
+            return Ok(Vec::new());
+        }
+        // Names of the host's own begin with a control character.
+        let first = Bytes::from_static(b" ");
+        let start = last.map_or_else(Bytes::new, |last| after(last.as_bytes())).max(first);
+        let page = self.scan(&Space::timers(key), &start, None, limit)?;
+        page.rows
+            .into_iter()
+            .map(|(name, row)| Ok((text(name, "a timer's name")?, Timer::decode(&row)?)))
+            .collect()
+    }
+
+    /// Sends a message to a workload. `known` says up to which entry of the control log it is known that it may
+    /// go there, or why it may not.
+    pub fn send(&mut self, workload: &str, mut sent: Sent, known: Result<u64, String>) -> Answer<()> {
+        let keys = check_end("the message's key", &sent.to).and(check_end("the call's key", &sent.from));
+        let checked = keys.and(check_method("message", &sent.method)).map_err(Refused::Invalid);
+        sent.known = match checked.and(known.map_err(Refused::NotGranted)) {
+            Ok(known) => known,
+            Err(refused) => return Ok(Err(refused)),
+        };
+        let number = self.sent.to_be_bytes();
+        let taken = self.set_around(&Space::outbox(workload), &number, encode(&sent)?, &sent.body)?;
+        self.sent += u32::from(taken.is_ok());
+        Ok(taken)
+    }
+}
+
+fn text(bytes: Bytes, what: &str) -> Result<String, StateError> {
+    String::from_utf8(bytes.into())
+        .map_err(|_| StateError::new(format!("{what} is not text: nobody wrote it")))
+}
+
+fn schedule(due: Due, now: u64) -> Result<Schedule, String> {
+    match due {
+        Due::After(ms) => Ok(Schedule::once(now.saturating_add(ms))),
+        Due::At(time) => Ok(Schedule::once(time)),
+        Due::Every(ms) if ms < EVERY_MS_MIN => {
+            Err(format!("a timer runs every {EVERY_MS_MIN} ms at most, and not every {ms}"))
+        }
+        Due::Every(ms) => Ok(Schedule::repeated(now, ms)),
+    }
+}
+
+/// Whether a key can have timers.
+fn check_owner(key: &str) -> Result<(), String> {
+    if key.len() > KEY_BYTES_MAX {
+        return Err(format!(
+            "the call's key has {} bytes; one with timers has at most {KEY_BYTES_MAX}",
+            key.len()
+        ));
+    }
+    if key.contains('\0') {
+        return Err("the call's key has a zero byte: it can have no timers".into());
+    }
+    Ok(())
+}
+
+/// Whether a key can send or get messages.
+fn check_end(what: &str, key: &str) -> Result<(), String> {
+    if key.len() > KEY_BYTES_MAX {
+        let bytes = key.len();
+        return Err(format!("{what} has {bytes} bytes; with messages a key has at most {KEY_BYTES_MAX}"));
+    }
+    if key.contains('\0') {
+        return Err(format!("{what} has a zero byte: it can have no messages"));
+    }
+    Ok(())
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    match name.len() {
+        // It is told in a header.
+        1..=NAME_BYTES_MAX if !name.contains(char::is_control) => Ok(()),
+        1..=NAME_BYTES_MAX => Err("the name of a timer has no control characters".into()),
+        bytes => Err(format!("the name of a timer has 1 to {NAME_BYTES_MAX} bytes, and this one {bytes}")),
+    }
+}
+
+fn check_method(of: &str, method: &str) -> Result<(), String> {
+    match method.len() {
+        0..=METHOD_BYTES_MAX => Ok(()),
+        bytes => {
+            Err(format!("the method of a {of} has at most {METHOD_BYTES_MAX} bytes, and this one {bytes}"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_keys_that_cannot_be_are_refused() {
+        assert!(check_name("tea").is_ok() && check_name(&"n".repeat(NAME_BYTES_MAX)).is_ok());
+        assert!(["", "a\0b", &"n".repeat(NAME_BYTES_MAX + 1)].map(check_name).iter().all(Result::is_err));
+        assert!(check_owner("").is_ok() && check_owner(&"k".repeat(KEY_BYTES_MAX)).is_ok());
+        assert!(["a\0b", &"k".repeat(KEY_BYTES_MAX + 1)].map(check_owner).iter().all(Result::is_err));
+    }
+}
