@@ -1,11 +1,12 @@
 // Package shardloom is what a workload asks of the cluster, in both styles: where it runs, its settings, the log, timers and messages.
 //
-// Package shard makes shard handlers, package web components of wasi:http, and package world is a host in memory, for tests.
+// Package shard makes shard handlers, package web components of wasi:http, and package world is their host in tests.
 package shardloom
 
 import (
 	"net/url"
 	"strings"
+	"time"
 
 	"shardloom/internal/host"
 )
@@ -18,6 +19,9 @@ type Refusal = host.Refusal
 
 // Here tells where the guest runs. The epoch may rise between two calls.
 func Here() Place { return host.Here() }
+
+// Now is the cluster's time, as time.Now is on a node. In tests it is the clock of the world, and time.Now is not.
+func Now() time.Time { return host.Now() }
 
 // Setting reads a setting of the deployment; false where there is none of this name.
 func Setting(name string) (string, bool) { return host.Setting(name) }

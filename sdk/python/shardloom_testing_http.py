@@ -1,16 +1,14 @@
-"""wasi:http 0.2 and wasi:keyvalue in memory: what `shardloom_testing` has for components of wasi:http."""
+"""wasi:http 0.2 and wasi:keyvalue: what `shardloom_testing` has for components of wasi:http."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import Any
 
-NAME_BYTES_MAX = 255
-KEY_BYTES_MAX = 1024
-VALUE_BYTES_MAX = 8 << 20
-PAGE_KEYS_MAX = 1000
+from shardloom_testing_pipe import Declined, Value, pipe, text
+
 WRITE_BYTES_MAX = 64 * 1024
 #: What the host says of state that is used too late.
 RESPONSE_BEGUN = "the response has begun, and with its head the call's transaction has ended: use state before it"
@@ -58,6 +56,34 @@ class KeyResponse:
     cursor: str | None
 
 
+class Values(MutableMapping[Any, bytes]):
+    """The values of a bucket, or those outside of buckets, as the last call has seen them."""
+
+    def __init__(self, bucket: str | None) -> None:
+        self._bucket = bucket
+
+    def __getitem__(self, key: str | bytes) -> bytes:
+        if (value := pipe.ask("get", self._bucket, key)[0]) is None:
+            raise KeyError(key)
+        return value
+
+    def __setitem__(self, key: str | bytes, value: bytes) -> None:
+        pipe.ask("set", self._bucket, key, value)
+
+    def __delitem__(self, key: str | bytes) -> None:
+        pipe.ask("delete", self._bucket, key)
+
+    def __iter__(self) -> Iterator[Any]:
+        own = None if self._bucket is None else self._bucket.encode()
+        return iter([key if own is None else text(key) for bucket, key, _ in pipe.rows(3, "values") if bucket == own])
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+    def __repr__(self) -> str:
+        return repr(dict(self))
+
+
 @dataclass
 class Buckets:
     """All buckets of a world."""
@@ -66,72 +92,64 @@ class Buckets:
     full: bool = False
     #: Whether the transaction has ended, with the head of a response that is streamed.
     closed: bool = False
-    rows: dict[str, dict[str, bytes]] = field(default_factory=dict)
+
+    @property
+    def rows(self) -> dict[str, Values]:
+        """Those that have something in them, by their names."""
+        return {text(name): Values(text(name)) for name, _, _ in pipe.rows(3, "values") if name is not None}
 
     def open(self, name: str) -> Bucket:
-        _bounded("bucket's name", len(name.encode()), NAME_BYTES_MAX)
+        _ask("open", name)
         return Bucket(self, name)
-
-    def copy(self) -> dict[str, dict[str, bytes]]:
-        return {name: dict(rows) for name, rows in self.rows.items()}
 
 
 class Bucket(Owned):
-    """One of them, by its name: what it holds may be taken back behind it."""
+    """As the bindings have it."""
 
     def __init__(self, buckets: Buckets, name: str) -> None:
         self._buckets = buckets
         self._name = name
 
-    @property
-    def _rows(self) -> dict[str, bytes]:
+    def ask(self, word: str, *values: Value) -> list[bytes | None]:
         if self._buckets.closed:
             raise Err(Other(RESPONSE_BEGUN))
-        return self._buckets.rows.setdefault(self._name, {})
+        if self._buckets.full and word in ("set", "add"):
+            raise Err(Other("the state of the workload on this shard is full"))
+        return _ask(word, self._name, *values)
 
     def get(self, key: str) -> bytes | None:
-        return self._rows.get(_text(key))
+        return self.ask("get", _text(key))[0]
 
     def set(self, key: str, value: bytes) -> None:
-        _bounded("key", len(_text(key).encode()), KEY_BYTES_MAX)
-        _bounded("value", len(value), VALUE_BYTES_MAX)
-        if self._buckets.full:
-            raise Err(Other("the state of the workload on this shard is full"))
-        # A copy of a value that expires stays.
-        self._rows[key] = bytes(value)
+        self.ask("set", _text(key), bytes(value))
 
     def delete(self, key: str) -> None:
-        self._rows.pop(_text(key), None)
+        self.ask("delete", _text(key))
 
     def exists(self, key: str) -> bool:
-        return _text(key) in self._rows
+        return self.get(key) is not None
 
     def list_keys(self, cursor: str | None) -> KeyResponse:
-        keys = sorted((key for key in self._rows if cursor is None or key.encode() > cursor.encode()), key=str.encode)
-        page = keys[:PAGE_KEYS_MAX]
-        return KeyResponse(page, page[-1] if len(page) < len(keys) else None)
+        last, *keys = self.ask("keys", cursor)
+        return KeyResponse(list(map(text, keys)), None if last is None else text(last))
 
 
 def increment(bucket: Bucket, key: str, delta: int) -> int:
     """As the bindings have it."""
-    value = bucket.get(key)
+    return int(text(bucket.ask("add", _text(key), delta)[0]))
+
+
+def _ask(word: str, *values: Value) -> list[bytes | None]:
     try:
-        total = (0 if value is None else int(value)) + delta
-    except ValueError:
-        raise Err(Other("the value of the key is no number of this kind, in decimal")) from None
-    bucket.set(key, str(total).encode())
-    return total
+        return pipe.ask(word, *values)
+    except Declined as declined:
+        raise Err(Other(declined.words)) from None
 
 
 def _text(key: str) -> str:
     if not isinstance(key, str):
         raise TypeError(f"a key of a bucket is text, and this is {type(key).__name__}")
     return key
-
-
-def _bounded(what: str, size: int, most: int) -> None:
-    if size > most:
-        raise Err(Other(f"the {what} has {size} bytes; at most {most} are taken"))
 
 
 @dataclass

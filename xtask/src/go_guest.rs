@@ -29,9 +29,11 @@ pub(crate) fn build(project: &Path, name: &str, out: &Path) -> Result<Made> {
 }
 
 /// Runs the tests of the SDK.
-pub(crate) fn test() -> Result<()> {
+pub(crate) fn test(program: &Path) -> Result<()> {
     let mut go = Command::new("go");
-    go.current_dir(repository().join("sdk/go")).args(["test", "./..."]);
+    go.current_dir(repository().join("sdk/go"))
+        .args(["test", "-count=1", "./..."])
+        .env("SHARDLOOM_BIN", program);
     run(with_go(&mut go)?)
 }
 

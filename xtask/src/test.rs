@@ -1,8 +1,9 @@
 //! `cargo xtask test`: builds the guests and the binary, and runs every test.
 
+use std::path::Path;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{env, thread};
 
 use anyhow::{Error, Result, bail};
 use clap::Args;
@@ -180,26 +181,36 @@ fn install_tools() {
 /// The tests of what is not Rust, as far as the machine has the languages: what is left out is said.
 fn scripts() -> Result<()> {
     let sdk = wasm_target::repository().join("sdk");
+    // Tests of handlers run on `shardloom world`. With SHARDLOOM_BIN others would run too, on a cluster.
+    let program = artefacts::binary()?.parent().map(Path::to_path_buf);
+    let path = env::join_paths(
+        program.into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default())),
+    )?;
+    let tests_by = |runner: &str| {
+        let mut tests = Command::new(runner);
+        tests.env("PATH", &path);
+        tests
+    };
     if wasm_target::succeeds(Command::new("python3").arg("--version")) {
         for directory in ["python", "client-python"] {
-            let mut tests = Command::new("python3");
+            let mut tests = tests_by("python3");
             tests.current_dir(sdk.join(directory)).args(["-m", "unittest", "discover", "--quiet", "tests"]);
             wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
         }
-        let mut tests = Command::new("python3");
+        let mut tests = tests_by("python3");
         tests.current_dir(wasm_target::repository().join("examples/leaderboard"));
         tests.args(["-m", "unittest", "--quiet"]).env("PYTHONPATH", sdk.join("python"));
         wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
-        go_guest::test()?;
+        go_guest::test(&artefacts::binary()?)?;
     } else {
         eprintln!("the tests in Python and Go are left out: python3 is not here");
     }
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
         for directory in ["javascript", "client-javascript", "../examples/booking"] {
-            let mut tests = Command::new("npm");
+            let mut tests = tests_by("npm");
             wasm_target::run(tests.current_dir(sdk.join(directory)).args(["test", "--silent"]))?;
         }
-        let mut tests = Command::new("npm");
+        let mut tests = tests_by("npm");
         tests.current_dir(wasm_target::repository().join("examples/session-store"));
         wasm_target::run(tests.args(["test", "--silent"]))?;
         page::test(&artefacts::binary()?)?;

@@ -75,6 +75,7 @@ mod which_node;
 mod why;
 mod without_node;
 mod workloads;
+mod world;
 
 use std::path::{Path, PathBuf};
 
@@ -176,6 +177,7 @@ impl Global {
 pub enum Command {
     New(new::New),
     Build(build::Build),
+    World(world::World),
     Deploy(deploy::Deploy),
     Promote(promote::Promote),
     Rollback(rollback::Rollback),
@@ -222,6 +224,7 @@ impl Command {
         match self {
             Command::New(new) => new.run(global),
             Command::Build(build) => build.run(global),
+            Command::World(world) => world.run(),
             Command::Deploy(deploy) => deploy.run(global),
             Command::Promote(promote) => promote.run(global),
             Command::Rollback(rollback) => rollback.run(global),

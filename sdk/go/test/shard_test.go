@@ -1,4 +1,4 @@
-// Package test has what the SDK promises, against a world in memory.
+// Package test has what the SDK promises, on `shardloom world`.
 package test
 
 import (
@@ -104,6 +104,9 @@ func TestTimersFireByTheClockOfTheTestAndValuesExpire(t *testing.T) {
 		t.Errorf("too early: %v", early)
 	}
 	ended := world.Advance(time.Minute)
+	if now := shardloom.Now().UTC().Format(time.DateTime); now != "2030-01-01 01:00:00" {
+		t.Errorf("a handler's clock shows %s", now)
+	}
 	if len(ended) != 1 || string(ended[0].Reply.Body) != "12A" {
 		t.Errorf("it ended with %v", ended)
 	}

@@ -1,6 +1,7 @@
 //go:build !wasip1
 
-// Package world is a host in memory, with the bounds of a default deployment: for tests of workloads without a cluster, by `go test`.
+// Package world is the host for tests of workloads without a cluster, by `go test`. `shardloom world` keeps the state, by the rules of a
+// cluster and what the project's shardloom.toml says.
 //
 // Its clock stands still but for [Advance], and messages wait for [Deliver].
 package world
@@ -35,44 +36,47 @@ var ended []Ended
 
 // Reset forgets everything.
 func Reset() {
-	host.Current = host.NewWorld()
+	host.Current().Reset()
 	ended = nil
 }
 
 // Set has the deployment have a setting.
-func Set(name, text string) { host.Current.Settings[name] = text }
+func Set(name, text string) { host.Current().Settings[name] = text }
 
 // Fill has the world refuse writes for want of room, or take them again.
-func Fill(isFull bool) { host.Current.IsFull = isFull }
+func Fill(isFull bool) { host.Current().IsFull = isFull }
 
 // Logged tells what was logged, each line with its context before it.
 func Logged() []string {
 	var lines []string
-	for _, line := range host.Current.Lines {
+	for _, line := range host.Current().Lines {
 		lines = append(lines, line.Context+": "+line.Text)
 	}
 	return lines
 }
 
 // Now is what the clock of the world shows.
-func Now() time.Time { return time.UnixMilli(int64(host.Current.Now)) }
+func Now() time.Time { return host.Now() }
 
 // Call makes a call as the host does: all of its writes are kept, or none. An error is what the caller hears.
 func Call(answer shard.Answer, key, method, body string, headers ...shard.Header) (shard.Reply, error) {
-	again := func(key, method string, body []byte, from string) host.Outcome {
-		header := shard.Header{Name: shardloom.FromHeader, Value: from}
-		reply, err := Call(answer, key, method, string(body), header)
+	host.Current().Begin(key, method)
+	return handle(answer, &shard.Request{Key: key, Method: method, Headers: headers, Body: []byte(body)})
+}
+
+func handle(answer shard.Answer, request *shard.Request) (shard.Reply, error) {
+	again := func(key, method string, body []byte, from string) {
+		headers := []shard.Header{{Name: shardloom.FromHeader, Value: from}}
+		reply, err := handle(answer, &shard.Request{Key: key, Method: method, Headers: headers, Body: body})
 		ended = append(ended, Ended{Reply: reply, Err: err})
-		if err != nil {
-			return host.Refused
-		}
-		return host.Done
 	}
 	var reply shard.Reply
 	var err error
-	host.Current.Turn(key, again, func() bool {
-		reply, err = answer(&shard.Request{Key: key, Method: method, Headers: headers, Body: []byte(body)})
-		return err == nil
+	host.Current().Turn(request.Key, again, func() host.Outcome {
+		if reply, err = answer(request); err != nil {
+			return host.Refused
+		}
+		return host.Done
 	})
 	if err != nil {
 		return shard.Reply{}, shard.FailureOf(err)
@@ -93,28 +97,28 @@ func RequestOf(handler http.Handler, request *http.Request) *httptest.ResponseRe
 	if err != nil {
 		panic(err)
 	}
+	host.Current().Begin(key, request.Method)
 	return respond(handler, key, request, http.StatusInternalServerError)
 }
 
 func respond(handler http.Handler, key string, request *http.Request, keptBelow int) *httptest.ResponseRecorder {
-	again := func(key, method string, body []byte, from string) host.Outcome {
+	again := func(key, method string, body []byte, from string) {
 		request := httptest.NewRequest(http.MethodPost, "/"+strings.TrimPrefix(method, "/"), bytes.NewReader(body))
 		request.Header.Set(shardloom.FromHeader, from)
 		response := respond(handler, key, request, http.StatusBadRequest)
 		ended = append(ended, Ended{Response: response})
+	}
+	response := httptest.NewRecorder()
+	host.Current().Turn(key, again, func() host.Outcome {
+		handler.ServeHTTP(response, request)
 		switch {
-		case response.Code < http.StatusBadRequest:
+		case response.Code < keptBelow:
 			return host.Done
 		case response.Code < http.StatusInternalServerError:
 			return host.Refused
 		default:
 			return host.Failed
 		}
-	}
-	response := httptest.NewRecorder()
-	host.Current.Turn(key, again, func() bool {
-		handler.ServeHTTP(response, request)
-		return response.Code < keptBelow
 	})
 	return response
 }
@@ -122,11 +126,12 @@ func respond(handler http.Handler, key string, request *http.Request, keptBelow 
 // Timers tells the timers that a key has, by name.
 func Timers(key string) []shardloom.Timer {
 	var timers []shardloom.Timer
-	host.Current.Turn(key, func(string, string, []byte, string) host.Outcome { return host.Done }, func() bool {
+	host.Current().Begin(key, "")
+	host.Current().Turn(key, nil, func() host.Outcome {
 		for timer := range shardloom.Timers() {
 			timers = append(timers, timer)
 		}
-		return true
+		return host.Done
 	})
 	return timers
 }
@@ -135,17 +140,17 @@ func Timers(key string) []shardloom.Timer {
 // says how the calls have ended. One that was refused is set aside as on a node, unless it runs again and again; one that has failed is
 // tried again after a pause.
 func Advance(time time.Duration) []Ended {
-	host.Current.Advance(uint64(time.Milliseconds()))
+	host.Current().Advance(time)
 	return taken()
 }
 
 // Messages tells those that were sent and not carried out, in their order: those for other workloads stay here.
-func Messages() []Message { return host.Current.Messages() }
+func Messages() []Message { return host.Current().Messages() }
 
 // Deliver makes the calls of the messages to keys of this workload, in their order, and of those that these calls send in turn. It says
 // how they have ended. One that was refused does not come again; one that has failed does with the next Deliver.
 func Deliver() []Ended {
-	host.Current.Deliver()
+	host.Current().Deliver()
 	return taken()
 }
 

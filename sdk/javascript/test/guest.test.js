@@ -1,4 +1,4 @@
-// The helper, against a world in memory: `npm test`.
+// The helper, on `shardloom world`: `npm test`.
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
@@ -186,13 +186,19 @@ test("what is no date is a mistake of the guest", () => {
 });
 
 test("each key has its own timers, and a call sees what it has set", () => {
+  const fill = (first) => {
+    for (let number = first; number < first + 600; number++) timers.set(String(number).padStart(4, "0"), { after: 1 }, "");
+  };
   const change = serve(() => {
-    for (let number = 0; number < 1200; number++) timers.set(String(number).padStart(4, "0"), { after: 1 }, "");
+    fill(600);
     const cancelled = [timers.cancel("0000"), timers.cancel("0000")];
     const names = timers.all().map((timer) => timer.name);
     return json([cancelled, names.length, names[0], names.at(-1)]);
   });
-  for (const key of ["a", "b"]) assert.equal(world.call(change, key).text, '[[true,false],1199,"0001","1199"]');
+  for (const key of ["a", "b"]) {
+    world.call(serve(() => fill(0)), key);
+    assert.equal(world.call(change, key).text, '[[true,false],1199,"0001","1199"]');
+  }
   assert.deepEqual([world.timers("a").length, world.timers("c")], [1199, []]);
 });
 
@@ -252,13 +258,13 @@ test("a timer that is not taken is a refusal", () => {
     const handler = serve(() => timers.set(name, due, method, body));
     assert.throws(() => world.call(handler, key), { tag, val: words });
   };
-  for (const key of ["k".repeat(513), "a\0b"]) refused("a key with timers has at most 512 bytes, and no zero byte", { key });
-  for (const name of ["", "é".repeat(128), "a\n", "\x80"]) {
-    refused("the name of a timer has 1 to 255 bytes, and no control characters", { name });
-  }
-  refused("a timer runs every 100 ms at most", { due: { every: 99 } });
-  refused("the method of a timer has at most 1024 bytes", { method: "m".repeat(1025) });
-  refused("the body has 49153 bytes; at most 49152 are taken", { body: "x".repeat(49153) }, "invalid");
+  refused("the call's key has 513 bytes; one with timers has at most 512", { key: "k".repeat(513) });
+  refused("the call's key has a zero byte: it can have no timers", { key: "a\0b" });
+  refused("the name of a timer has 1 to 255 bytes, and this one 256", { name: "é".repeat(128) });
+  for (const name of ["a\n", "\x80"]) refused("the name of a timer has no control characters", { name });
+  refused("a timer runs every 100 ms at most, and not every 99", { due: { every: 99 } });
+  refused("the method of a timer has at most 1024 bytes, and this one 1025", { method: "m".repeat(1025) });
+  refused("the body has 49153 bytes; timers and messages take at most 49152", { body: "x".repeat(49153) }, "invalid");
   world.full = true;
   refused("this shard has no room for more keys", {});
 });
@@ -412,7 +418,7 @@ test("a timer sends messages, and a message sets timers", async () => {
 test("handlers that answer each other without end end the test", async () => {
   const handler = serve(({ sender }) => messages.send(sender?.key ?? "b", "ping"));
   world.call(handler, "a");
-  await assert.rejects(world.deliver(), /after 100000 calls there are still messages: ping for [ab] is next/);
+  await assert.rejects(world.deliver(), /after 10000 calls there are still messages: ping for [ab] is next/);
 });
 
 test("a message that is not taken is a refusal", () => {
@@ -420,11 +426,10 @@ test("a message that is not taken is a refusal", () => {
     const handler = serve(() => messages.send(key, method, body));
     assert.throws(() => world.call(handler, from), { tag, val: words });
   };
-  for (const key of ["k".repeat(513), "a\0b"]) {
-    for (const which of [{ key }, { from: key }]) refused("a key with messages has at most 512 bytes, and no zero byte", which);
-  }
-  refused("the method of a message has at most 1024 bytes", { method: "m".repeat(1025) });
-  refused("the body has 49153 bytes; at most 49152 are taken", { body: "x".repeat(49153) }, "invalid");
+  refused("the message's key has 513 bytes; with messages a key has at most 512", { key: "k".repeat(513) });
+  refused("the call's key has a zero byte: it can have no messages", { from: "a\0b" });
+  refused("the method of a message has at most 1024 bytes, and this one 1025", { method: "m".repeat(1025) });
+  refused("the body has 49153 bytes; timers and messages take at most 49152", { body: "x".repeat(49153) }, "invalid");
   world.full = true;
   refused("this shard has no room for more keys", {});
 });
@@ -484,4 +489,11 @@ test("what is not UTF-8 is refused as the platform does", () => {
       assert.equal(guest.decode(input), expected, `${input}`);
     }
   }
+});
+
+test("a handler sees the time of its world, and the test that of the machine", async () => {
+  const tell = serve(() => `${Date.now()} ${new Date().toISOString()} ${new Date(0).getTime()} ${new Date() instanceof Date}`);
+  await world.advance(1500);
+  assert.equal(world.call(tell, "key").text, "1893456001500 2030-01-01T00:00:01.500Z 0 true");
+  assert.notEqual(Date.now(), world.now());
 });

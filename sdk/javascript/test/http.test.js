@@ -132,7 +132,7 @@ test("a response of 5xx and a trap take back what was written, another keeps it"
 test("a write that is not taken is a response of 500 with the host's words", async () => {
   const kept = bucket("kept");
   const long = await ask(() => kept.set("key", "x".repeat((8 << 20) + 1)));
-  assert.deepEqual([long.status, long.text], [500, "the value has 8388609 bytes; at most 8388608 are taken\n"]);
+  assert.deepEqual([long.status, long.text], [500, "the value has 8388609 bytes; value_bytes allows 8388608\n"]);
   assert.equal((await ask(() => kept.set("k".repeat(1025), ""))).status, 500);
   world.full = true;
   assert.equal((await ask(() => kept.set("key", "x"))).status, 500);
@@ -157,7 +157,7 @@ test("a value of a bucket is gone after its time, unless it is written again", a
 test("a value that expires and is not taken is a response of 500 as any other", async () => {
   const write = (name, key, value) => ask(() => bucket(name).set(key, value, expiry.after(1)));
   const long = await write("kept", "key", "x".repeat((8 << 20) + 1));
-  assert.deepEqual([long.status, long.text], [500, "the value has 8388609 bytes; at most 8388608 are taken\n"]);
+  assert.deepEqual([long.status, long.text], [500, "the value has 8388609 bytes; value_bytes allows 8388608\n"]);
   assert.equal((await write("k".repeat(256), "key", "")).text, "the bucket's name has 256 bytes; at most 255 are taken\n");
   await assert.rejects(write("kept", 1, ""), TypeError);
   world.full = true;
@@ -181,7 +181,7 @@ test("a timer posts to its path, for the key of the request", async () => {
   assert.match((await world.request(handler, "PUT", "/a%20b/set")).text, /\["later"\]/);
   assert.deepEqual(world.timers("a b").map((timer) => timer.method), ["/a%20b/fire?x=1"]);
   const [fired] = await world.advance(1);
-  assert.equal(fired.text, '["POST","/a%20b/fire","1","timer later","over",[]]');
+  assert.equal(fired.text, '["POST","/a%20b/fire","1","timer later","over",["later"]]');
   await world.request(handler, "PUT", "/", { key: "named" });
   assert.equal(world.timers("named").length, 1);
 });
@@ -215,7 +215,7 @@ test("a response of 5xx sets no timer, and one that is not taken is such a respo
     throw new HttpError(Number(request.query("status")), "after that");
   });
   const refused = await world.request(handler, "GET", "/key?status=404");
-  const words = "the name of a timer has 1 to 255 bytes, and no control characters\n";
+  const words = "the name of a timer has 1 to 255 bytes, and this one 0\n";
   assert.deepEqual([refused.status, refused.text], [500, words]);
   for (const [status, set] of [[500, 0], [404, 1]]) {
     await world.request(handler, "GET", `/key?status=${status}&name=a`);

@@ -31,13 +31,13 @@ export interface Message {
   readonly body: Uint8Array;
 }
 
-/** The host's interfaces, in memory, for tests of handlers without a cluster. */
+/** The host of a handler under test: `shardloom world` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
 export const world: {
   /** Whether `set` is refused for want of room. */
   full: boolean;
   /** The settings of the deployment. */
   config: Record<string, string>;
-  /** What the deployment grants, as `call:NAME`: messages to other workloads are refused. Undefined, as at first, it grants everything. */
+  /** What the deployment grants, as `call:NAME`: messages to other workloads are refused. Undefined, as at first, the project's grants count. */
   grants: string[] | undefined;
   /** Why settings cannot be read, if they cannot. */
   unreadable: string | undefined;
@@ -47,6 +47,8 @@ export const world: {
   place: { shard: number; shardCount: number; epoch: number; node: string; workload: string; version: number };
   /** Forgets everything. */
   reset(): void;
+  /** The values that the last call has seen, in order. */
+  values(): { bucket: string | undefined; key: string; value: Uint8Array }[];
   /** Makes one call as the host does: all of its writes are kept, or none. A Refusal is thrown. */
   call(
     handler: Handler,
@@ -89,7 +91,7 @@ export const world: {
    * other messages for its key wait.
    */
   deliver(): Promise<(Reply | Refusal | Response)[]>;
-  /** What the clock of timers shows, in milliseconds since 1970: it stands still but for `advance`. */
+  /** What the clock shows, also to a handler's `Date`, in milliseconds since 1970: it stands still but for `advance`. */
   now(): number;
   /** The timers that a key has, by name. */
   timers(key: string): Timer[];

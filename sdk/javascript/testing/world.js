@@ -1,75 +1,52 @@
-// The host's interfaces, in memory, for tests of handlers without a cluster. Bounds are those of a default deployment.
+// The host's interfaces for tests of handlers without a cluster. The state is kept by `shardloom world`, by the rules of a
+// cluster and what the project's shardloom.toml says.
 
 import { randomFillSync } from "node:crypto";
 
 import { bytesOf } from "../src/bytes.js";
 import { decode, encode } from "../src/utf8.js";
-import { Buckets } from "./buckets.js";
-import { Calendar } from "./calendar.js";
-import { expire, until } from "./expiry.js";
+import { Bucket } from "./buckets.js";
 import { asGuest } from "./guest.js";
 import { incoming, outgoing } from "./http.js";
-import { Outbox } from "./outbox.js";
+import { Declined, ask, rows, text } from "./pipe.js";
 
-const KEY_BYTES_MAX = 1024;
-const VALUE_BYTES_MAX = 8 << 20;
-/** That of a timer or message. */
-const BODY_BYTES_MAX = 48 << 10;
-const SCAN_ROWS_MAX = 1000;
-const SCAN_BYTES_MAX = 1024 * 1024;
+/** Calls that one `deliver` makes: handlers may answer each other without end, and a test should not. */
+const CALLS_MAX = 10_000;
+/** Timers that are read at once. */
+const PAGE_TIMERS = 1000;
 /** What a handler throws to refuse a call has one of these tags. */
 const REFUSALS = ["invalid", "not-found", "conflict", "failed"];
-
-/** Bytes as a string that orders as they do. */
-const ordered = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
-const plain = (text) => Uint8Array.from(text, (char) => char.charCodeAt(0));
 
 class World {
   constructor() {
     this.reset();
     this.store = {
-      get: (key) => this.rows.get(ordered(key))?.slice() ?? null,
-      set: (key, value) => {
-        this.checkWrite(key, value);
-        this.rows.set(ordered(key), value.slice());
-      },
-      delete: (key) => {
-        bounded("key", key, KEY_BYTES_MAX);
-        this.rows.delete(ordered(key));
-      },
-      scan: (start, end, limit) => this.page(ordered(start), end && ordered(end), limit),
+      get: (key) => ask("get", null, key)[0],
+      set: (key, value) => void this.write("set", null, key, value),
+      delete: (key) => void change("delete", null, key),
+      scan: (start, end, limit) => rows(2, "scan", start, end, limit),
     };
     this.timing = {
-      set: (name, due, method, body) => {
-        bounded("body", body, BODY_BYTES_MAX);
-        if (this.full) throw failing({ tag: "quota-exceeded" });
-        this.calendar.set(name, due, method, body);
+      set: (name, { tag, val }, method, body) => {
+        this.write("set-timer", name, tag, BigInt(val), method, body);
+        this.callers.set(`${this.underWay.key}\0timer ${name}`, this.underWay.fire);
       },
-      cancel: (name) => this.calendar.cancel(name),
-      list: (after, limit) => this.calendar.list(after, limit),
+      cancel: (name) => text(change("cancel-timer", name)[0]) === "true",
+      list: (after, limit) => timers(null, after, limit, null),
     };
     this.posting = {
       send: (workload, key, method, body) => {
-        const own = this.place.workload;
-        const message = { workload: workload ?? own, key, method, body };
-        this.checkGrant(own, message.workload);
-        bounded("body", body, BODY_BYTES_MAX);
-        if (this.full) throw failing({ tag: "quota-exceeded" });
-        this.outbox.send(this.caller(), own, message);
+        const isOwn = (workload ?? this.place.workload) === this.place.workload;
+        if (!isOwn) this.checkGrant(workload);
+        this.write("send", workload, key, method, body);
+        if (isOwn) this.callers.set(key, this.underWay.fire);
       },
     };
-    this.expiring = {
-      set: (bucket, key, value, after) => {
-        this.checkWrite(key, value);
-        const kept = until(this.calendar.now + after, value);
-        if (bucket === null) this.rows.set(ordered(key), kept);
-        else this.buckets.open(bucket).keep(decode(key), kept);
-      },
-    };
+    this.expiring = { set: (bucket, key, value, after) => void this.write("set-for", bucket, key, value, BigInt(after)) };
     this.info = { current: () => ({ ...this.place }) };
     this.logging = { log: (level, context, message) => this.logged.push({ level, context, message }) };
     this.keyvalue = {
-      open: (name) => this.buckets.open(name),
+      open: (name) => new Bucket(name, () => this.full),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
     // What follows is for the test to see.
@@ -86,149 +63,154 @@ class World {
 
   /** Forgets everything. */
   reset() {
-    this.rows = new Map();
-    this.buckets = new Buckets(() => this.full);
-    this.calendar = new Calendar(() => this.caller());
-    this.outbox = new Outbox();
+    const [workload, ...config] = ask("reset").map(text);
+    this.config = Object.fromEntries(config.flatMap((name, at) => (at % 2 === 0 ? [[name, config[at + 1]]] : [])));
+    /** The handlers that have set timers, by key and sender, and that have sent messages, by the key that they are for. */
+    this.callers = new Map();
     this.underWay = undefined;
     this.last = Promise.resolve();
     this.full = false;
-    this.config = {};
     this.grants = undefined;
     this.unreadable = undefined;
     this.logged = [];
-    this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload: "test", version: 1 };
+    this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload, version: 1 };
   }
 
-  page(start, end, limit) {
-    const rows = [];
-    let bytes = 0;
-    for (const key of [...this.rows.keys()].sort()) {
-      if (key < start || (end !== null && key >= end)) continue;
-      if (rows.length === Math.min(limit, SCAN_ROWS_MAX) || bytes >= SCAN_BYTES_MAX) break;
-      const value = this.rows.get(key);
-      bytes += key.length + value.length;
-      rows.push([plain(key), value.slice()]);
-    }
-    return rows;
+  /** The values that the last call has seen: each with its `bucket`, if it is in one, its `key` and its `value`. */
+  values() {
+    return rows(3, "values").map(([bucket, key, value]) => ({ bucket: bucket ? text(bucket) : undefined, key: text(key), value }));
   }
 
   /** Makes one call as the host does: all of its writes are kept, or none. */
   call(handler, key, method = "", body = "", headers = []) {
-    const fire = (stored) => {
-      try {
-        return { run: "done", ended: this.call(handler, stored.key, stored.method, stored.body, headersOf(stored)) };
-      } catch (error) {
-        if (!REFUSALS.includes(error?.tag)) throw error;
-        return { run: "refused", ended: error };
-      }
-    };
-    const takeBack = this.begin(key, fire);
-    const bringBack = asGuest();
-    try {
-      const bytes = typeof body === "string" ? encode(body) : body;
-      const reply = handler.handle({ key, method, headers, body: bytes });
-      return { ...reply, text: decode(reply.body) };
-    } catch (error) {
-      takeBack();
-      throw error;
-    } finally {
-      bringBack();
-      this.underWay = undefined;
-    }
+    this.begin("begin", key, method);
+    return this.handle(handler, { key, method, headers, body: typeof body === "string" ? encode(body) : body });
   }
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
   request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target) } = {}) {
     const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
-    return this.inTurn(() => this.answer(handler, key, { method, target, headers: pairs, body, scheme }, 500));
+    return this.inTurn(() => {
+      this.begin("begin", key, method);
+      return this.answer(handler, key, { method, target, headers: pairs, body, scheme }, 500);
+    });
   }
 
   /** Lets time pass, and makes the calls of the timers that become due meanwhile, in their order. */
   advance(milliseconds) {
     return this.inTurn(async () => {
-      const ended = await this.calendar.advance(milliseconds);
-      this.expire();
+      const [until, ended] = [BigInt(this.now() + Math.round(milliseconds)), []];
+      for (let call; (call = this.beginStored("next-timer", until)); ) {
+        ended.push(await this.callers.get(`${call.key}\0${call.from}`)(call));
+      }
       return ended;
     });
   }
 
-  /** Removes the values whose time has come: as on a node, before a call can see them. */
-  expire() {
-    for (const rows of [this.rows, ...this.buckets.rows.values()]) expire(rows, this.calendar.now);
-  }
-
   /** Makes the calls of the messages for this workload, and of those that these send to it, in their order. */
   deliver() {
-    return this.inTurn(() => this.outbox.deliver(this.place.workload));
+    return this.inTurn(async () => {
+      const ended = [];
+      ask("try-messages-again");
+      for (let call; (call = this.beginStored("next-message")); ) {
+        if (ended.length === CALLS_MAX) {
+          ask("end", "raised");
+          throw new Error(`after ${CALLS_MAX} calls there are still messages: ${call.method} for ${call.key} is next`);
+        }
+        ended.push(await this.callers.get(call.key)(call));
+      }
+      return ended;
+    });
   }
 
   /** The messages that were sent and not yet carried out, in order. */
   messages() {
-    return this.outbox.messages.map(({ workload, key, method, body }) => ({ workload, key, method, body }));
+    const shown = ([workload, key, method, body]) => ({ workload: text(workload), key: text(key), method: text(method), body });
+    return rows(5, "messages").map(shown);
   }
 
-  /** What the clock of timers shows. */
+  /** What the clock shows. */
   now() {
-    return this.calendar.now;
+    return Number(text(ask("now")[0]));
   }
 
   /** The timers that a key has, by name. */
   timers(key) {
-    return this.calendar.of(key);
+    const found = [];
+    for (let page; (page = timers(key, found.at(-1)?.name, PAGE_TIMERS, undefined)).length > 0; ) found.push(...page);
+    return found;
   }
 
-  /** What a request has changed is kept if the status of the response is below `keptBelow`. */
-  async answer(handler, key, { body, ...head }, keptBelow) {
-    const fire = async (stored) => {
-      const target = stored.method.startsWith("/") ? stored.method : `/${stored.method}`;
-      const asked = { method: "POST", target, headers: headersOf(stored), body: stored.body, scheme: "http" };
-      const ended = await this.answer(handler, stored.key, asked, 400);
-      return { run: ended.status < 400 ? "done" : ended.status < 500 ? "refused" : "failed", ended };
-    };
-    const takeBack = this.begin(key, fire);
-    const bringBack = asGuest();
-    let status = 500;
+  /** Begins a call, under the name that the workload has by now. */
+  begin(word, ...values) {
+    ask("name", this.place.workload);
+    return ask(word, ...values);
+  }
+
+  /** The same for that of a timer or a message, if there is one. */
+  beginStored(word, ...values) {
+    const [key, method, body, from] = this.begin(word, ...values);
+    return key && { key: text(key), method: text(method), body, from: text(from) };
+  }
+
+  /** Has a shard handler carry out a call that has begun. */
+  handle(handler, request) {
+    const end = this.run(request.key, ({ key, method, body, from }) => {
+      try {
+        return this.handle(handler, { key, method, headers: headersOf(from), body });
+      } catch (error) {
+        if (!REFUSALS.includes(error?.tag)) throw error;
+        return error;
+      }
+    });
+    let how = "raised";
     try {
-      const response = await outgoing(await handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
-      status = response.status;
-      return { ...response, text: decode(response.body) };
+      const reply = handler.handle(request);
+      how = "done";
+      return { ...reply, text: decode(reply.body) };
+    } catch (error) {
+      if (REFUSALS.includes(error?.tag)) how = "refused";
+      throw error;
     } finally {
-      bringBack();
-      if (status >= keptBelow) takeBack();
-      this.underWay = undefined;
+      end(how);
     }
   }
 
-  /** Has a call under way, whose timers and messages are made to `fire` so; gives what takes back all that it changes. */
-  begin(key, fire) {
-    this.expire();
-    const [rows, buckets, timers] = [new Map(this.rows), this.buckets.copy(), new Map(this.calendar.timers)];
-    const sent = this.outbox.messages.length;
+  /** The same for a component of wasi:http. What it has changed is kept if the status of the response is below `keptBelow`. */
+  async answer(handler, key, { body, ...head }, keptBelow) {
+    const end = this.run(key, ({ key, method, body, from }) => {
+      const target = method.startsWith("/") ? method : `/${method}`;
+      return this.answer(handler, key, { method: "POST", target, headers: headersOf(from), body, scheme: "http" }, 400);
+    });
+    let how = "raised";
+    try {
+      const response = await outgoing(await handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
+      how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
+      return { ...response, text: decode(response.body) };
+    } finally {
+      end(how);
+    }
+  }
+
+  /** Has a handler run, whose timers and messages are carried out by `fire`; gives what ends its call. */
+  run(key, fire) {
     this.underWay = { key, fire };
-    return () => {
-      this.rows = rows;
-      this.buckets.take(buckets);
-      this.calendar.timers = timers;
-      this.outbox.messages.length = sent;
+    const bringBack = asGuest(this.now());
+    return (how) => {
+      bringBack();
+      this.underWay = undefined;
+      ask("end", how);
     };
   }
 
-  /** The call under way, to whose key timers and messages belong. */
-  caller() {
-    if (!this.underWay) throw new Error("timers and messages belong to the key of a call, and none is under way");
-    return this.underWay;
-  }
-
-  checkWrite(key, value) {
-    bounded("key", key, KEY_BYTES_MAX);
-    bounded("value", value, VALUE_BYTES_MAX);
+  write(word, ...values) {
     if (this.full) throw failing({ tag: "quota-exceeded" });
+    return change(word, ...values);
   }
 
-  checkGrant(own, workload) {
-    if (workload === own || (this.grants?.includes(`call:${workload}`) ?? true)) return;
-    const words = `${own} may send nothing to ${JSON.stringify(workload)}: deploy it with --grant call:${workload}`;
+  checkGrant(workload) {
+    if (this.grants?.includes(`call:${workload}`) ?? true) return;
+    const words = `${this.place.workload} may send nothing to ${JSON.stringify(workload)}: deploy it with --grant call:${workload}`;
     throw failing({ tag: "refused", val: words });
   }
 
@@ -240,8 +222,25 @@ class World {
   }
 }
 
+/** Asks for a change, which the host may refuse. */
+function change(word, ...values) {
+  try {
+    return ask(word, ...values);
+  } catch (error) {
+    throw error instanceof Declined ? failing({ tag: error.tag, val: error.message }) : error;
+  }
+}
+
+/** A page of the timers of a key, or of the call under way; `none` stands where one has no date, or no interval. */
+function timers(key, after, limit, none) {
+  const number = (value) => (value ? Number(text(value)) : none);
+  return rows(5, "timers", key, after, limit).map(([name, dueAt, every, method, body]) => {
+    return { name: text(name), dueAt: number(dueAt), every: number(every), method: text(method), body };
+  });
+}
+
 /** The headers of the call of a timer or a message. */
-const headersOf = ({ from }) => [["shardloom-from", from]];
+const headersOf = (from) => [["shardloom-from", from]];
 
 /** The first part of a path, as `--key-from path:1` has it. */
 function keyOf(target) {
@@ -250,12 +249,6 @@ function keyOf(target) {
     return decodeURIComponent(part);
   } catch {
     return part;
-  }
-}
-
-function bounded(what, bytes, most) {
-  if (bytes.length > most) {
-    throw failing({ tag: "too-large", val: `the ${what} has ${bytes.length} bytes; at most ${most} are taken` });
   }
 }
 

@@ -10,7 +10,7 @@
     IncomingHandler = serve(answer)
 
 The component's export is the name `IncomingHandler` of the module that is built. Outside of a component, import
-`shardloom_testing` first: it gives the module a world in memory.
+`shardloom_testing` first: it gives the module a world without a cluster.
 """
 
 import shardloom_log as log

@@ -1,8 +1,9 @@
-"""The helper, against a world in memory."""
+"""The helper, on `shardloom world`."""
 
 import json
+import time
 import unittest
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from unittest import mock
 
 from shardloom_testing import Level, Refused, world
@@ -206,14 +207,18 @@ class Timers(Case):
         self.assertEqual(world.timers("key"), [])
 
     def test_each_key_has_its_own_timers_and_a_call_sees_what_it_has_set(self) -> None:
-        def change(request: Request) -> Reply:
-            for number in range(1200):
+        def fill(numbers: range) -> None:
+            for number in numbers:
                 timers.set(f"{number:04}", "", after=1)
+
+        def change(request: Request) -> Reply:
+            fill(range(600, 1200))
             cancelled = [timers.cancel("0000"), timers.cancel("0000")]
             names = [timer.name for timer in timers.all()]
             return json_reply([cancelled, len(names), names[0], names[-1]])
 
         for key in ["a", "b"]:
+            world.call(serve(lambda _: fill(range(600))), key)
             self.assertEqual(world.call(serve(change), key).body, b'[[true,false],1199,"0001","1199"]')
         self.assertEqual((len(world.timers("a")), world.timers("c")), (1199, []))
 
@@ -273,15 +278,26 @@ class Timers(Case):
                 world.call(serve(lambda _: timers.set(name, method, body=body, **(due or {"after": 1}))), key)
             return str(raised.exception)
 
-        words = "failed: a key with timers has at most 512 bytes, and no zero byte"
-        self.assertEqual([refused(key="k" * 513), refused(key="a\0b")], [words] * 2)
-        words = "failed: the name of a timer has 1 to 255 bytes, and no control characters"
-        self.assertEqual([refused(name=name) for name in ["", "é" * 128, "a\n", "\x80"]], [words] * 4)
-        self.assertEqual(refused(every=0.099), "failed: a timer runs every 100 ms at most")
-        self.assertEqual(refused(method="m" * 1025), "failed: the method of a timer has at most 1024 bytes")
-        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body has 49153 bytes; at most 49152 are taken")
+        self.assertEqual(refused(key="k" * 513), "failed: the call's key has 513 bytes; one with timers has at most 512")
+        self.assertEqual(refused(key="a\0b"), "failed: the call's key has a zero byte: it can have no timers")
+        for name in ["", "é" * 128, "a\n", "\x80"]:
+            self.assertRegex(refused(name=name), "^failed: the name of a timer has ")
+        self.assertEqual(refused(every=0.099), "failed: a timer runs every 100 ms at most, and not every 99")
+        self.assertEqual(refused(method="m" * 1025), "failed: the method of a timer has at most 1024 bytes, and this one 1025")
+        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body has 49153 bytes; timers and messages take at most 49152")
         world.full = True
         self.assertEqual(refused(), "failed: this shard has no room for more keys")
+
+
+class Clock(Case):
+    def test_a_handler_sees_the_time_of_its_world_and_the_test_that_of_the_machine(self) -> None:
+        def tell(_: Request) -> str:
+            return f"{time.time():.0f} {datetime.now(timezone.utc):%F %T} {date.today().year}"
+
+        world.advance(40 * 86400)
+        self.assertEqual(world.call(serve(tell), "key").body, b"1896912000 2030-02-10 00:00:00 2030")
+        self.assertNotEqual(round(time.time()), world.now())
+        self.assertIsInstance(datetime.min, datetime)
 
 
 class Expiry(Case):
@@ -427,11 +443,11 @@ class Messages(Case):
                 world.call(serve(lambda _: messages.send(to, method, body)), key)
             return str(raised.exception)
 
-        words = "failed: a key with messages has at most 512 bytes, and no zero byte"
-        wrong = ["k" * 513, "a\0b"]
-        self.assertEqual([refused(key=key) for key in wrong] + [refused(to=key) for key in wrong], [words] * 4)
-        self.assertEqual(refused(method="m" * 1025), "failed: the method of a message has at most 1024 bytes")
-        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body has 49153 bytes; at most 49152 are taken")
+        for key, words in [("k" * 513, "513 bytes; with messages a key has at most 512"), ("a\0b", "a zero byte")]:
+            self.assertRegex(refused(key=key), f"^failed: the call's key has {words}")
+            self.assertRegex(refused(to=key), f"^failed: the message's key has {words}")
+        self.assertEqual(refused(method="m" * 1025), "failed: the method of a message has at most 1024 bytes, and this one 1025")
+        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body has 49153 bytes; timers and messages take at most 49152")
         world.full = True
         self.assertEqual(refused(), "failed: this shard has no room for more keys")
         host = shardloom_messages.host

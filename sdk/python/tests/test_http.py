@@ -144,7 +144,7 @@ class State(Case):
     def test_a_write_that_is_not_taken_is_a_response_of_500_with_the_hosts_words(self) -> None:
         kept = Bucket("kept")
         long = ask(lambda _: kept.set("key", "x" * ((8 << 20) + 1)))
-        self.assertEqual((long.status, long.text), (500, "the value has 8388609 bytes; at most 8388608 are taken\n"))
+        self.assertEqual((long.status, long.text), (500, "the value has 8388609 bytes; value_bytes allows 8388608\n"))
         self.assertEqual(ask(lambda _: kept.set("k" * 1025, "")).status, 500)
         world.full = True
         self.assertEqual(ask(lambda _: kept.set("key", "x")).status, 500)
@@ -166,7 +166,7 @@ class Timers(Case):
         self.assertIn('["later"]', world.request(serve(answer), "PUT", "/a%20b/set").text)
         self.assertEqual([timer.method for timer in world.timers("a b")], ["/a%20b/fire?x=1"])
         [fired] = world.advance(1)
-        self.assertEqual(fired.text, '["POST","/a%20b/fire","1","timer later","over",[]]')
+        self.assertEqual(fired.text, '["POST","/a%20b/fire","1","timer later","over",["later"]]')
         world.request(serve(answer), "PUT", "/", key="named")
         self.assertEqual(len(world.timers("named")), 1)
 
@@ -192,7 +192,7 @@ class Timers(Case):
             timers.set(request.query("name") or "", "/", after=1)
             raise HttpError(int(request.query("status") or ""), "after that")
 
-        words = "the name of a timer has 1 to 255 bytes, and no control characters\n"
+        words = "the name of a timer has 1 to 255 bytes, and this one 0\n"
         refused = world.request(serve(answer), "GET", "/key?status=404")
         self.assertEqual((refused.status, refused.text), (500, words))
         for status, set_by_now in [(500, 0), (404, 1)]:
@@ -217,7 +217,7 @@ class Expiry(Case):
         world.advance(0.001)
         self.assertEqual((list(one.keys()), one.has("é"), other.get_json("é")), (["counted", "good"], False, [1]))
         world.advance(1)
-        self.assertEqual(world.buckets.rows, {"one": {"good": b"2", "counted": b"2"}, "other": {}})
+        self.assertEqual(world.buckets.rows, {"one": {"good": b"2", "counted": b"2"}})
 
     def test_one_that_is_not_taken_is_a_response_of_500_as_any_other(self) -> None:
         def refused(bucket: str = "kept", key: str = "key", value: str = "") -> str:
@@ -225,8 +225,8 @@ class Expiry(Case):
             self.assertEqual(response.status, 500)
             return response.text
 
-        self.assertEqual(refused(value="x" * ((8 << 20) + 1)), "the value has 8388609 bytes; at most 8388608 are taken\n")
-        self.assertEqual(refused(key="k" * 1025), "the key has 1025 bytes; at most 1024 are taken\n")
+        self.assertEqual(refused(value="x" * ((8 << 20) + 1)), "the value has 8388609 bytes; value_bytes allows 8388608\n")
+        self.assertEqual(refused(key="k" * 1025), "the key has 1025 bytes; key_bytes allows 1024\n")
         self.assertEqual(refused(bucket="b" * 256), "the bucket's name has 256 bytes; at most 255 are taken\n")
         world.full = True
         self.assertEqual(refused(), "this shard has no room for more keys\n")
@@ -282,7 +282,7 @@ class Messages(Case):
             world.request(serve(answer), "GET", f"/key?status={status}")
             self.assertEqual(len(world.messages()), sent)
         refused = world.request(serve(answer), "GET", f"/key?status=404&to={'k' * 513}")
-        words = "a key with messages has at most 512 bytes, and no zero byte\n"
+        words = "the message's key has 513 bytes; with messages a key has at most 512\n"
         self.assertEqual((refused.status, refused.text), (500, words))
 
 

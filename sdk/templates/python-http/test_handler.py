@@ -1,4 +1,4 @@
-"""The handler, against a world in memory: `python3 -m unittest test_handler`."""
+"""The handler, without a cluster: `python3 -m unittest test_handler`."""
 
 import unittest
 

@@ -19,6 +19,9 @@ pub(super) struct File {
 /// Where a project has the SDK, where that is a package of its own.
 const SDK: &str = "shardloom-guest";
 
+/// The file in an SDK that says where this program is: tests start it as their host, also where it is not on the path.
+const PROGRAM_FILE: &str = ".shardloom-program";
+
 /// All files of a new project but its manifest.
 pub(super) fn files(project: &Project, http: bool) -> Vec<File> {
     let mut files = Files { name: &project.name, files: Vec::new() };
@@ -47,7 +50,11 @@ pub(super) fn files(project: &Project, http: bool) -> Vec<File> {
         }
         Language::Go => files.below(SDK, GO),
     }
-    files.put(".gitignore".into(), "*.wasm\n/target\n/node_modules\n/.venv\n__pycache__\n".into());
+    files.note_program(project.language);
+    files.put(
+        ".gitignore".into(),
+        format!("*.wasm\n/target\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n"),
+    );
     files.files
 }
 
@@ -82,6 +89,17 @@ impl Files<'_> {
             };
             let text = if speaks { text.replace("{name}", self.name) } else { (*text).to_owned() };
             self.put(path.to_owned(), text);
+        }
+    }
+
+    fn note_program(&mut self, language: Language) {
+        let sdk = match language {
+            Language::Python => "",
+            Language::Javascript | Language::Go => SDK,
+            Language::Rust | Language::C => return,
+        };
+        if let Ok(program) = std::env::current_exe() {
+            self.put(joined(sdk, PROGRAM_FILE), format!("{}\n", program.display()));
         }
     }
 

@@ -1,6 +1,10 @@
 package host
 
-import "shardloom/internal/abi"
+import (
+	"time"
+
+	"shardloom/internal/abi"
+)
 
 //go:wasmimport shardloom:shard/shard-info@0.1.0 current
 func shardInfoCurrent(answer *abi.Answer)
@@ -46,3 +50,6 @@ func Setting(name string) (string, bool) {
 
 // Log writes a line into the node's log. Levels count from 0, trace, to 5, critical.
 func Log(level uint32, context, text string) { loggingLog(level, context, text) }
+
+// Now is the cluster's time.
+func Now() time.Time { return time.Now() }

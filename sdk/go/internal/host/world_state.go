@@ -7,100 +7,136 @@ import (
 	"strconv"
 )
 
-// state is the name under which the state of shard handlers lies; no bucket has it.
-const state = "\x00"
+// write asks for a change that takes room.
+func write(word string, values ...any) ([][]byte, error) {
+	if Current().IsFull {
+		return nil, noRoom
+	}
+	return try(word, values...)
+}
+
+func failure(_ [][]byte, err error) error { return err }
 
 // Get reads a value of the state.
-func Get(key string) ([]byte, bool) { return Current.get(state, key) }
+func Get(key string) ([]byte, bool) {
+	value := ask("get", nil, key)[0]
+	return value, value != nil
+}
 
 // Set writes a value of the state.
-func Set(key string, value []byte) error { return Current.set(state, key, value, 0) }
+func Set(key string, value []byte) error { return failure(write("set", nil, key, value)) }
 
 // Delete removes a key of the state.
-func Delete(key string) error {
-	delete(Current.kept.rows[state], key)
-	return bounded("key", len(key), keyBytesMax)
-}
+func Delete(key string) error { return failure(try("delete", nil, key)) }
 
 // SetFor writes a value that is gone so many milliseconds later: of the state, or of a bucket.
 func SetFor(bucket *string, key string, value []byte, after uint64) error {
-	name := state
+	var name any
 	if bucket != nil {
 		name = *bucket
 	}
-	return Current.set(name, key, value, Current.Now+max(after, 1))
+	return failure(write("set-for", name, key, value, after))
 }
 
 // Scan reads a page of rows, in order; an empty end is the last key's.
 func Scan(start, end string, limit uint32) []Row {
 	var rows []Row
-	size := 0
-	for _, key := range Current.keys(state) {
-		if key < start || (end != "" && key >= end) {
-			continue
-		}
-		if len(rows) == min(int(limit), pageRowsMax) || size >= scanBytesMax {
-			break
-		}
-		value, _ := Current.get(state, key)
-		rows = append(rows, Row{key, value})
-		size += len(key) + len(value)
+	for row := range slices.Chunk(ask("scan", start, orNone(end), limit), 2) {
+		rows = append(rows, Row{string(row[0]), row[1]})
 	}
 	return rows
 }
 
 // BucketGet reads a value of a bucket; nil where there is none.
 func BucketGet(bucket, key string) ([]byte, error) {
-	if value, is := Current.get(bucket, key); is {
-		return value, nil
+	said, err := try("get", bucket, key)
+	if err != nil {
+		return nil, err
 	}
-	return nil, nil
+	return said[0], nil
 }
 
 // BucketSet writes a value of a bucket.
-func BucketSet(bucket, key string, value []byte) error { return Current.set(bucket, key, value, 0) }
+func BucketSet(bucket, key string, value []byte) error { return failure(write("set", bucket, key, value)) }
 
 // BucketDelete removes a key of a bucket.
-func BucketDelete(bucket, key string) error {
-	delete(Current.kept.rows[bucket], key)
-	return nil
-}
+func BucketDelete(bucket, key string) error { return failure(try("delete", bucket, key)) }
 
 // BucketKeys reads a page of the keys of a bucket, the first one without a cursor, and gives the cursor of the next one; nil where there is none.
 func BucketKeys(bucket string, cursor *uint64) (keys []string, next *uint64, err error) {
-	keys = Current.keys(bucket)
+	world := Current()
+	var last any
 	if cursor != nil {
-		last := Current.pages[*cursor]
-		keys = slices.DeleteFunc(keys, func(key string) bool { return key <= last })
+		last = world.pages[*cursor]
 	}
-	if len(keys) > pageRowsMax {
-		keys = keys[:pageRowsMax]
-		page := uint64(len(Current.pages))
-		Current.pages, next = append(Current.pages, keys[pageRowsMax-1]), &page
+	said, err := try("keys", bucket, last)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, key := range said[1:] {
+		keys = append(keys, string(key))
+	}
+	if said[0] != nil {
+		page := uint64(len(world.pages))
+		world.pages, next = append(world.pages, string(said[0])), &page
 	}
 	return keys, next, nil
 }
 
 // BucketIncrement adds to a number of a bucket, and gives the sum.
 func BucketIncrement(bucket, key string, delta int64) (int64, error) {
-	kept, _ := BucketGet(bucket, key)
-	_, sum, err := add(kept, delta)
+	said, err := write("add", bucket, key, delta)
 	if err != nil {
 		return 0, err
 	}
-	return sum, Current.set(bucket, key, strconv.AppendInt(nil, sum, 10), 0)
+	return strconv.ParseInt(string(said[0]), 10, 64)
+}
+
+// SetTimer sets a timer of the call's key.
+func SetTimer(name string, due Due, method string, body []byte) error {
+	kind := [...]string{After: "after", At: "at", Every: "every"}[due.Kind]
+	_, err := write("set-timer", name, kind, due.Milliseconds, method, body)
+	if world := Current(); err == nil {
+		world.callers[[2]string{world.key, "timer " + name}] = world.call
+	}
+	return err
+}
+
+// CancelTimer removes a timer of the call's key; false where there is none.
+func CancelTimer(name string) (bool, error) {
+	said, err := try("cancel-timer", name)
+	return err == nil && string(said[0]) == "true", err
+}
+
+// Timers reads a page of the timers of the call's key, by name; an empty name is before all.
+func Timers(after string, limit uint32) []Timer {
+	var timers []Timer
+	for row := range slices.Chunk(ask("timers", nil, orNone(after), limit), 5) {
+		timers = append(timers, Timer{string(row[0]), number(row[1]), number(row[2]), string(row[3]), row[4]})
+	}
+	return timers
+}
+
+// Send sends a message; an empty workload is this one.
+func Send(workload, key, method string, body []byte) error {
+	_, err := write("send", orNone(workload), key, method, body)
+	if world := Current(); err == nil && (workload == "" || workload == world.Place.Workload) {
+		world.callers[[2]string{key, ""}] = world.call
+	}
+	return err
 }
 
 // Here tells where the guest runs.
-func Here() Place { return Current.Place }
+func Here() Place { return Current().Place }
 
 // Setting reads a setting of the deployment.
 func Setting(name string) (string, bool) {
-	text, is := Current.Settings[name]
+	text, is := Current().Settings[name]
 	return text, is
 }
 
 // Log writes a line into the node's log.
 func Log(level uint32, context, text string) {
-	Current.Lines = append(Current.Lines, Line{level, context, text})
+	world := Current()
+	world.Lines = append(world.Lines, Line{level, context, text})
 }

@@ -212,6 +212,41 @@ fn two_keys_on_one_shard_do_not_see_each_others_rows() {
     });
 }
 
+/// Counts the calls of two keys in a new project in Python.
+const TEST_OF_SCOPE: &str = r#"
+from shardloom_testing import world
+from shardloom_guest import serve, state
+
+def add(request):
+    state.set_json("total", state.get_json("total", 0) + 1)
+    return str(state.get_json("total"))
+
+print(world.place.workload, *[world.call(serve(add), key).body.decode() for key in ["ada", "bob", "ada"]])
+"#;
+
+#[test]
+fn the_tests_of_a_new_project_find_their_host_and_go_by_what_it_deploys() -> Result<()> {
+    if !has("componentize-py") {
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    built(directory.path(), &["new", "shop", "--lang", "python"], &[])?;
+    let project = directory.path().join("shop");
+    fs::write(project.join("scope.py"), TEST_OF_SCOPE)?;
+    let run = |program: &str| {
+        let mut python = Command::new("python3");
+        let ran =
+            python.arg(project.join("scope.py")).env("SHARDLOOM_BIN", program).current_dir("/").output()?;
+        anyhow::Ok(String::from_utf8([ran.stdout, ran.stderr].concat())?)
+    };
+    ensure!(run("")? == "shop 1 1 2\n", "{}", run("")?);
+    ensure!(run("nowhere")?.contains("Put shardloom on the PATH"), "{}", run("nowhere")?);
+    let file = project.join("shardloom.toml");
+    fs::write(&file, fs::read_to_string(&file)?.replace("\"object\"", "\"shard\""))?;
+    ensure!(run("")? == "shop 1 2 3\n", "{}", run("")?);
+    Ok(())
+}
+
 #[test]
 fn a_project_in_go_is_tested_built_and_called_in_both_styles() -> Result<()> {
     if !has("go") {

@@ -1,0 +1,64 @@
+//! `shardloom world`: the host for the tests of handlers. An SDK runs the handler in its own language, and passes each
+//! import on to this process, a line each way. `sdk/WORLD.md` lists the lines.
+
+mod imports;
+mod session;
+mod words;
+
+use std::io::{BufRead, Write, stdin, stdout};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::Args;
+use shardloom_api::workloads::Manifest;
+use shardloom_protocol::digest::Digest;
+
+use super::project::{PROJECT_FILE, Project};
+use session::Session;
+
+/// Be the host for the tests of a handler, by the rules of a cluster. SDKs start this by themselves.
+#[derive(Args)]
+#[command(after_help = "Example:
+  shardloom world < /dev/null")]
+pub struct World {
+    /// Where to look for a project, if the current directory is in none. Its shardloom.toml gives the name, scope,
+    /// limits, grants and settings.
+    #[arg(value_name = "DIRECTORY")]
+    near: Option<PathBuf>,
+}
+
+/// What a project deploys.
+struct Deployed {
+    name: String,
+    manifest: Manifest,
+}
+
+impl World {
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let places = [Some(PathBuf::from(".")), self.near];
+        let project = places.iter().flatten().find_map(|place| project_around(place));
+        let mut session = Session::new(project.as_deref().map(deployed).transpose()?);
+        let mut answers = stdout().lock();
+        for line in stdin().lock().lines() {
+            answers.write_all(session.answer(&line.context("standard input")?).as_bytes())?;
+            answers.flush()?;
+        }
+        Ok(())
+    }
+}
+
+/// The nearest directory with a project, from this one upwards.
+fn project_around(place: &Path) -> Option<PathBuf> {
+    let place = place.canonicalize().ok()?;
+    place.ancestors().find(|directory| directory.join(PROJECT_FILE).is_file()).map(Path::to_path_buf)
+}
+
+fn deployed(directory: &Path) -> anyhow::Result<Deployed> {
+    let Project { name, deploy, .. } = Project::open(directory)?;
+    // No component is run here.
+    let manifest = deploy.manifest(Digest([0; 32]));
+    Ok(Deployed {
+        name,
+        manifest: manifest.with_context(|| directory.join(PROJECT_FILE).display().to_string())?,
+    })
+}

@@ -1,0 +1,291 @@
+//! What a test asks for: calls begin and end, time passes, messages are delivered.
+
+use anyhow::{Context, bail};
+use shardloom_api::workloads::Manifest;
+use shardloom_objects::bounds::{Refused, WriteBounds};
+use shardloom_objects::key_layout::split;
+use shardloom_objects::messages::Sent;
+use shardloom_objects::object::KEY_BYTES_MAX;
+use shardloom_objects::world::{Call, Waiting, World};
+use shardloom_protocol::workload::StateScope;
+use shardloom_sharding::timers::Run;
+
+use super::Deployed;
+use super::imports::{import, refusal};
+use super::words::{Asked, Said};
+
+/// The workload's name outside of a project.
+const NAME_DEFAULT: &str = "test";
+
+/// A world, and where its test is.
+pub(super) struct Session {
+    project: Option<Deployed>,
+    world: World,
+    /// The workload's name: a test may take another.
+    name: String,
+    call: Option<Call>,
+    /// The key and the method of the last call.
+    key: String,
+    method: String,
+}
+
+impl Session {
+    pub(super) fn new(project: Option<Deployed>) -> Session {
+        let manifest = project.as_ref().map(|project| &project.manifest);
+        let scope = manifest.map(|manifest| manifest.state_scope).unwrap_or_default();
+        let bounds = manifest.map(|manifest| WriteBounds::of(&manifest.limits)).unwrap_or_default();
+        let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
+        let (key, method) = Default::default();
+        Session { project, world: World::new(scope, bounds), name, call: None, key, method }
+    }
+
+    /// The line that answers a line.
+    pub(super) fn answer(&mut self, line: &str) -> String {
+        let (word, asked) = Asked::read(line);
+        let said =
+            self.carry_out(word, asked).unwrap_or_else(|error| match error.downcast_ref::<Refused>() {
+                Some(refused) => refusal(refused),
+                None => Said::new("error").text(format!("{error:#}")),
+            });
+        said.into_line()
+    }
+
+    fn manifest(&self) -> Option<&Manifest> {
+        self.project.as_ref().map(|project| &project.manifest)
+    }
+
+    fn carry_out(&mut self, word: &str, mut asked: Asked<'_>) -> anyhow::Result<Said> {
+        let said = Said::ok();
+        match word {
+            "reset" => {
+                *self = Session::new(self.project.take());
+                let config = self.manifest().into_iter().flat_map(|manifest| &manifest.config);
+                Ok(config.fold(said.text(&self.name), |said, (name, value)| said.text(name).text(value)))
+            }
+            "now" => Ok(said.text(self.world.now())),
+            "name" => asked.next().map(|name| self.name = name).map(|()| said),
+            "begin" => self.begin(&asked.next::<String>()?, asked.next()?).map(|()| said),
+            "end" => self.end(&asked.next::<String>()?).map(|()| said),
+            "next-timer" => {
+                self.expect_no_call()?;
+                let call = self.world.next_timer(asked.next()?)?;
+                Ok(self.begin_stored(call))
+            }
+            "try-messages-again" => {
+                self.world.try_messages_again();
+                Ok(said)
+            }
+            "next-message" => {
+                self.expect_no_call()?;
+                let call = self.world.next_message()?;
+                Ok(self.begin_stored(call))
+            }
+            "messages" => {
+                Ok(self.world.messages()?.into_iter().fold(said, |said, Waiting { workload, sent }| {
+                    let workload = workload.as_deref().unwrap_or(&self.name);
+                    said.text(workload).text(sent.to).text(sent.method).bytes(sent.body).text(sent.from)
+                }))
+            }
+            "values" => {
+                let values = self.world.values(&self.key)?;
+                let values = values.iter().filter_map(|(row, value)| Some((split(row)?, value)));
+                Ok(values.fold(said, |said, ((bucket, key), value)| {
+                    said.maybe_bytes(bucket).bytes(key).bytes(value)
+                }))
+            }
+            "send" => self.send(asked).map(|()| said),
+            _ => self.import(word, asked),
+        }
+    }
+
+    fn expect_no_call(&self) -> anyhow::Result<()> {
+        match &self.call {
+            Some(call) => bail!("a call of {:?} is under way: the next one begins after its end", call.key),
+            None => Ok(()),
+        }
+    }
+
+    fn begin(&mut self, key: &str, method: String) -> anyhow::Result<()> {
+        self.expect_no_call()?;
+        let is_object = self.manifest().is_some_and(|manifest| manifest.state_scope == StateScope::Object);
+        if is_object && (key.len() > KEY_BYTES_MAX || key.contains('\0')) {
+            bail!("the key of an object has at most {KEY_BYTES_MAX} bytes, and no zero byte");
+        }
+        self.call = Some(self.world.begin(key)?);
+        (self.key, self.method) = (key.to_owned(), method);
+        Ok(())
+    }
+
+    /// Tells of the call of a timer or a message, if there is one.
+    fn begin_stored(&mut self, call: Option<Call>) -> Said {
+        let Some((key, (method, body, sender))) =
+            call.as_ref().and_then(|call| Some((&call.key, call.request()?)))
+        else {
+            return Said::ok();
+        };
+        let said = Said::ok().text(key).text(method).bytes(body).text(sender);
+        (self.key, self.method) = (key.clone(), String::new());
+        self.call = call;
+        said
+    }
+
+    fn end(&mut self, how: &str) -> anyhow::Result<()> {
+        let call = self.call.take().context("no call is under way")?;
+        let run = match how {
+            "done" => Run::Done,
+            "refused" => Run::Refused,
+            "failed" => Run::Failed,
+            // The test hears of it, and finds all as it was.
+            "raised" => return Ok(()),
+            other => bail!("no call ends as {other:?}"),
+        };
+        let method = &self.method;
+        let is_read_only = self.manifest().is_some_and(|manifest| manifest.read_only.contains(method));
+        if run == Run::Done && is_read_only && !call.transaction.is_empty() {
+            bail!("{method:?} writes, and shardloom.toml names it in read_only");
+        }
+        Ok(self.world.end(call, run, &self.name)?)
+    }
+
+    fn send(&mut self, mut asked: Asked<'_>) -> anyhow::Result<()> {
+        let (own, to) = (&self.name, asked.maybe::<String>()?);
+        let to = to.as_ref().unwrap_or(own);
+        let is_granted = |manifest: &Manifest| manifest.grants.iter().any(|grant| grant.allows_messages(to));
+        let known = match to == own || self.manifest().is_none_or(is_granted) {
+            true => Ok(0),
+            false => Err(format!(
+                "{own} may send nothing to {to:?}: add \"call:{to}\" to grants in shardloom.toml"
+            )),
+        };
+        let call =
+            self.call.as_mut().context("messages come from the key of a call, and none is under way")?;
+        let (key, method, body) = (asked.next()?, asked.next()?, asked.bytes()?.into());
+        let sent = Sent { from: call.key.clone(), to: key, method, body, known: 0 };
+        Ok(call.transaction.send(to, sent, known)??)
+    }
+
+    /// Outside of a call a test reads and writes the values of the key that it has called last.
+    fn import(&mut self, word: &str, asked: Asked<'_>) -> anyhow::Result<Said> {
+        let now = self.world.now();
+        if let Some(call) = &mut self.call {
+            return import(word, asked, call, now);
+        }
+        if word.ends_with("-timer") {
+            bail!("timers belong to the key of a call, and none is under way");
+        }
+        let mut call = self.world.begin(&self.key)?;
+        let said = import(word, asked, &mut call, now)?;
+        self.world.end(call, Run::Done, &self.name)?;
+        Ok(said)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_protocol::digest::Digest;
+
+    use super::*;
+
+    /// Runs lines of plain words in a project, each with what it is answered.
+    fn check(change: impl FnOnce(&mut Manifest), script: &[(&str, &str)]) {
+        let mut manifest = Manifest { state_scope: StateScope::Object, ..Manifest::of(Digest([0; 32])) };
+        change(&mut manifest);
+        let mut session = Session::new(Some(Deployed { name: "shop".into(), manifest }));
+        for (line, expected) in script {
+            let mut words = line.split(' ');
+            let first = Said::new(words.next().unwrap());
+            let asked = words.fold(first, |said, word| said.maybe(Some(word).filter(|word| *word != "-")));
+            let answer = session.answer(asked.into_line().trim_end());
+            let (word, mut values) = Asked::read(answer.trim_end());
+            let values =
+                (0..answer.matches(' ').count()).map(|_| values.maybe().unwrap().unwrap_or("-".to_owned()));
+            let answer = std::iter::once(word.to_owned()).chain(values).collect::<Vec<_>>().join(" ");
+            assert_eq!(answer, *expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn each_key_has_a_state_of_its_own_and_a_refused_call_leaves_nothing() {
+        check(
+            |_| (),
+            &[
+                ("begin ada add", "ok"),
+                ("set - total 1", "ok"),
+                ("end done", "ok"),
+                ("begin bob add", "ok"),
+                ("get - total", "ok -"),
+                ("set - total 7", "ok"),
+                ("end refused", "ok"),
+                ("values", "ok"),
+                ("begin ada get", "ok"),
+                ("get - total", "ok 1"),
+            ],
+        );
+    }
+
+    #[test]
+    fn a_timer_runs_at_its_time_and_after_a_failure_again() {
+        check(
+            |_| (),
+            &[
+                ("begin ada plan", "ok"),
+                ("set-timer tea after 5000 drink hot", "ok"),
+                ("set-for - cup full 5500", "ok"),
+                ("end done", "ok"),
+                ("next-timer 1893456004999", "ok"),
+                ("next-timer 1893456009000", "ok ada drink hot timer tea"),
+                ("get - cup", "ok full"),
+                ("end failed", "ok"),
+                ("next-timer 1893456009000", "ok ada drink hot timer tea"),
+                ("now", "ok 1893456006000"),
+                ("get - cup", "ok -"),
+                ("end done", "ok"),
+                ("next-timer 1893456009000", "ok"),
+            ],
+        );
+    }
+
+    #[test]
+    fn a_message_that_fails_holds_up_its_key_alone() {
+        check(
+            |manifest| manifest.grants.push("call:billing".parse().unwrap()),
+            &[
+                ("begin ada pay", "ok"),
+                ("send - bob take 1", "ok"),
+                ("send billing ada note 2", "ok"),
+                ("send - bob take 3", "ok"),
+                ("send - eve take 4", "ok"),
+                ("end done", "ok"),
+                ("next-message", "ok bob take 1 message shop ada"),
+                ("end failed", "ok"),
+                ("next-message", "ok eve take 4 message shop ada"),
+                ("end done", "ok"),
+                ("next-message", "ok"),
+                ("messages", "ok shop bob take 1 ada billing ada note 2 ada shop bob take 3 ada"),
+                ("try-messages-again", "ok"),
+                ("next-message", "ok bob take 1 message shop ada"),
+            ],
+        );
+    }
+
+    #[test]
+    fn limits_grants_and_read_only_methods_are_those_of_the_project() {
+        let narrow = |manifest: &mut Manifest| {
+            manifest.limits.value_bytes = Some(2);
+            manifest.read_only.insert("get".into());
+        };
+        let not_granted =
+            r#"refused shop may send nothing to "mail": add "call:mail" to grants in shardloom.toml"#;
+        check(
+            narrow,
+            &[
+                ("begin ada get", "ok"),
+                ("set - k abc", "too-large the value has 3 bytes; value_bytes allows 2"),
+                ("send mail ada note 2", not_granted),
+                ("set - k ab", "ok"),
+                ("end done", r#"error "get" writes, and shardloom.toml names it in read_only"#),
+                ("values", "ok"),
+            ],
+        );
+    }
+}

@@ -1,0 +1,36 @@
+// The thread of `pipe.js` that has the process: it passes a line on, and wakes the test when the answer is there.
+
+import { spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { workerData } from "node:worker_threads";
+
+const { program, near, port, answered } = workerData;
+const host = spawn(program, ["world", near], { stdio: ["pipe", "pipe", "inherit"] });
+let isAwaited = false;
+let trouble;
+
+function tell(answer) {
+  if (!isAwaited) return;
+  isAwaited = false;
+  port.postMessage(answer);
+  Atomics.add(answered, 0, 1);
+  Atomics.notify(answered, 0);
+}
+
+function end(words) {
+  trouble ??= words;
+  tell({ trouble });
+}
+
+host.on("error", ({ code }) => {
+  end(`tests run on \`${program} world\`, which does not start: ${code}. Put shardloom on the PATH, or say where it is in SHARDLOOM_BIN`);
+});
+host.on("close", () => end(`\`${program} world\` has ended: it has said why on standard error`));
+// Its end tells of it.
+host.stdin.on("error", () => {});
+createInterface({ input: host.stdout }).on("line", (line) => tell({ line }));
+port.on("message", (line) => {
+  isAwaited = true;
+  if (trouble) tell({ trouble });
+  else host.stdin.write(`${line}\n`);
+});

@@ -1,0 +1,56 @@
+// The pipe to `shardloom world`, which keeps the state of a test by the rules of a cluster. A handler's imports can't
+// await: so a worker has the process, and this thread sleeps until it has the answer.
+
+import { existsSync, readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_threads";
+
+const SDK = fileURLToPath(new URL("..", import.meta.url));
+/** Milliseconds after which no answer comes any more: one takes less than one. */
+const ANSWER_WAIT_MAX = 60_000;
+
+/** The host does not take what a handler asks for: `tag` is as the interfaces name it. */
+export class Declined extends Error {
+  constructor(tag, words) {
+    super(words);
+    this.tag = tag;
+  }
+}
+
+/** The one that is named, or the one that has made the project, or the one on the path. */
+function program() {
+  const note = `${SDK}.shardloom-program`;
+  const maker = existsSync(note) ? readFileSync(note, "utf8").trim() : "";
+  return process.env.SHARDLOOM_BIN || (existsSync(maker) ? maker : "shardloom");
+}
+
+const { port1: port, port2 } = new MessageChannel();
+/** Counts the answers. */
+const answered = new Int32Array(new SharedArrayBuffer(4));
+const workerData = { program: program(), near: SDK, port: port2, answered };
+new Worker(new URL("./pipe-worker.js", import.meta.url), { workerData, transferList: [port2], execArgv: [] }).unref();
+
+const hex = (value) => (value == null ? "-" : Buffer.from(value instanceof Uint8Array ? value : String(value)).toString("hex"));
+
+/** A value of an answer as text. */
+export const text = (value) => Buffer.from(value).toString();
+
+/** Sends a line, and gives the values of the answer. */
+export function ask(word, ...values) {
+  const before = Atomics.load(answered, 0);
+  port.postMessage([word, ...values.map(hex)].join(" "));
+  // The wake-up for the answer before may come late.
+  while (Atomics.wait(answered, 0, before, ANSWER_WAIT_MAX) === "ok");
+  const { line, trouble = "`shardloom world` does not answer" } = receiveMessageOnPort(port)?.message ?? {};
+  if (line === undefined) throw new Error(trouble);
+  const [tag, ...words] = line.split(" ");
+  const said = words.map((word) => (word === "-" ? null : new Uint8Array(Buffer.from(word, "hex"))));
+  if (tag === "ok") return said;
+  throw tag === "error" ? new Error(text(said[0])) : new Declined(tag, text(said[0]));
+}
+
+/** The same for an answer that has so many values for each of its rows. */
+export function rows(width, word, ...values) {
+  const said = ask(word, ...values);
+  return Array.from({ length: said.length / width }, (_, row) => said.slice(row * width, (row + 1) * width));
+}
