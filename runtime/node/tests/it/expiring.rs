@@ -9,7 +9,7 @@ use shardloom_objects::expiring::with_expiry;
 use shardloom_objects::expiry::{EXPIRY, of_value};
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::memory::Rows;
-use shardloom_objects::timers::DUE;
+use shardloom_objects::timers::{DUE, with_index};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::sleep;
@@ -103,12 +103,14 @@ async fn values_with_long_keys_that_expire_together_go_in_batches_that_the_log_t
             .push(Write { key: of_value(key.as_bytes()), value: Some(1_u64.to_be_bytes().to_vec().into()) });
         writes.push(Write { key: key.into(), value: Some("v".into()) });
     }
-    let rows = with_expiry(&Rows::default(), writes).unwrap();
+    let rows = with_index(&Rows::default(), with_expiry(&Rows::default(), writes).unwrap()).unwrap();
     let changes = rows.into_iter().map(|Write { key, value }| Change { key, value }).collect();
     let batch = WriteBatch { request: 0, workload: "w".to_owned(), changes, reply: None, idempotency: None };
     state.write(&batch).await.unwrap();
     assert_eq!(call(&client, "a", "kept", &format!("{:01000}", 449)).await, "-");
     assert!(batch.encoded_bytes() > 1 << 20, "their keys fill more than one batch");
+    // An owner that begins looks for timers, and this one takes the further steps.
+    world.change(|view| commit(view, 0, [shard_of_str("a", SHARDS)]));
     until("all are removed", || state.scan("w", &[0], Some(&[1]), 1, 0).unwrap().is_empty()).await;
     until("nothing is left of them", || own_rows(&world, "a") == 0).await;
 }
