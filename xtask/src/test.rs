@@ -59,6 +59,7 @@ impl Test {
         times.of("SDKs, examples and page", || {
             for manifest in SDK_MANIFESTS {
                 step::cargo(["test", "--locked", "--manifest-path", manifest, "--target-dir", SDK_TARGET])
+                    .env("SHARDLOOM_BIN", artefacts::binary()?)
                     .run()?;
             }
             scripts()

@@ -29,8 +29,9 @@ const BEGIN: u64 = 1_893_456_000_000;
 /// A workload's rows, and the time.
 #[derive(Debug)]
 pub struct World {
+    /// What calls may write.
+    pub bounds: WriteBounds,
     scope: StateScope,
-    bounds: WriteBounds,
     rows: Arc<Rows>,
     now: u64,
     /// Messages for other workloads, each with how many for this one were sent before it.

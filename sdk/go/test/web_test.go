@@ -54,12 +54,13 @@ func TestATimerThatFailsIsTriedAgain(t *testing.T) {
 func TestTheKeysOfABucketAreReadPageByPage(t *testing.T) {
 	world.Reset()
 	const many = web.Bucket("many")
-	world.Request(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		for i := range 2500 {
-			if err := many.Set(fmt.Sprintf("%04d", i), nil); err != nil {
-				t.Fatal(err)
-			}
+	// More than one call may write.
+	for i := range 2500 {
+		if err := many.Set(fmt.Sprintf("%04d", i), nil); err != nil {
+			t.Fatal(err)
 		}
+	}
+	world.Request(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		count := 0
 		for key, err := range many.Keys() {
 			if err != nil || key != fmt.Sprintf("%04d", count) {

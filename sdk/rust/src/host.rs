@@ -59,7 +59,7 @@ pub enum Level {
     Critical,
 }
 
-/// The host's side of a call: a cluster's node through the component's imports, or a test's memory.
+/// The host's side of a call: a cluster's node through the component's imports, or the world of a test.
 pub(crate) trait Host {
     /// Reads a value.
     fn get(&self, key: &[u8]) -> Option<Vec<u8>>;

@@ -19,15 +19,6 @@ impl Sender {
         let (workload, key) = header.strip_prefix("message ")?.split_once(' ')?;
         Some(Sender { workload: workload.to_owned(), key: decoded(key)? })
     }
-
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(crate) fn header(&self) -> String {
-        let encoded = self.key.bytes().map(|byte| match byte {
-            byte if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
-            byte => format!("%{byte:02X}"),
-        });
-        format!("message {} {}", self.workload, encoded.collect::<String>())
-    }
 }
 
 /// Text without its percent-encoding.
@@ -52,9 +43,9 @@ mod tests {
 
     #[test]
     fn any_key_comes_back_and_a_timer_is_no_sender() {
-        for key in ["ada", "a b/ü%", ""] {
+        for (key, encoded) in [("ada", "ada"), ("a b/ü%", "a%20b%2F%C3%BC%25"), ("", "")] {
             let sender = Sender { workload: "w".to_owned(), key: key.to_owned() };
-            assert_eq!(Sender::of(&sender.header()), Some(sender));
+            assert_eq!(Sender::of(&format!("message w {encoded}")), Some(sender));
         }
         assert_eq!(
             ["timer tea", "message w", "message w %4", "message w %zz"].map(Sender::of),

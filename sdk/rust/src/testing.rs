@@ -1,30 +1,25 @@
-//! A handler's test without a cluster: one shard in memory, with the semantics of a node.
+//! A handler's test without a cluster: one shard, whose state `shardloom world` keeps by the rules of a node.
 //!
-//! In reading order: [`Shard`], what a test speaks to; [`Bounds`], what a call may write; `memory`, the rows;
-//! `calendar`, the timers; `post`, the messages.
+//! In reading order: [`Shard`], what a test speaks to; [`Bounds`], what a call may write; `desk`, what a handler speaks to;
+//! `pipe`, the way to that program.
 
 mod bounds;
-mod calendar;
-mod memory;
-mod post;
+mod desk;
+mod pipe;
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
 pub use bounds::Bounds;
-pub use post::Message;
 
 use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
-use crate::sender::HEADER;
-use crate::state_error::StateError;
-use crate::timer::{Due, Timer};
+use crate::sender::{HEADER, Sender};
+use crate::timer::Timer;
 use crate::{Call, Failure, Handler, Reply, State};
-use calendar::Calendar;
-use memory::Memory;
-use post::Post;
+use desk::Desk;
+use pipe::{Said, text};
 
 /// A line that a handler has logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,10 +32,27 @@ pub struct Line {
     pub message: String,
 }
 
+/// A message that a call has sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Message {
+    /// Who has sent it.
+    pub from: Sender,
+    /// The workload that it is for.
+    pub workload: String,
+    /// The key that it is for.
+    pub key: String,
+    /// What it calls.
+    pub method: String,
+    /// What the call brings.
+    pub body: Vec<u8>,
+}
+
 /// A shard that runs one handler.
 ///
-/// As on a node, a call is a transaction, a scan is ordered and comes in pages, and writes and replies have bounds. What is
-/// not as on a node: run time, memory and the rate of the log have none here.
+/// As on a node, a call is a transaction, a scan is ordered and comes in pages, and writes and replies have bounds. Name, scope,
+/// limits, grants and settings are those of the project's `shardloom.toml`. What is not as on a node:
+/// run time, memory and the rate of the log have none here.
 ///
 /// ```
 /// use shardloom_guest::testing::Shard;
@@ -64,23 +76,14 @@ pub struct Line {
 pub struct Shard {
     handler: Handler,
     desk: Rc<Desk>,
-}
-
-/// The host's side of a test.
-#[derive(Debug, Default)]
-struct Desk {
-    memory: RefCell<Memory>,
-    calendar: RefCell<Calendar>,
-    post: RefCell<Post>,
-    config: RefCell<BTreeMap<String, String>>,
-    place: RefCell<Place>,
-    lines: RefCell<Vec<Line>>,
+    /// Those that the test has set; else writes have the project's.
+    bounds: Option<Bounds>,
 }
 
 impl Shard {
     /// An empty shard.
     pub fn new(handler: Handler) -> Shard {
-        Shard { handler, desk: Rc::new(Desk::default()) }
+        Shard { handler, desk: Rc::new(Desk::open()), bounds: None }
     }
 
     /// The same with a setting, as `shardloom deploy --config` gives it.
@@ -94,20 +97,39 @@ impl Shard {
     #[must_use]
     pub fn at(self, change: impl FnOnce(&mut Place)) -> Shard {
         change(&mut self.desk.place.borrow_mut());
+        self.desk.tell("name", &[&self.desk.place().workload]);
         self
     }
 
     /// The same with other bounds.
     #[must_use]
-    pub fn with_bounds(self, bounds: Bounds) -> Shard {
-        self.desk.memory.borrow_mut().set_bounds(bounds);
+    pub fn with_bounds(mut self, bounds: Bounds) -> Shard {
+        self.bounds = Some(bounds);
+        self.bound_writes(self.bounds);
         self
     }
 
-    /// The same with a row in its state.
+    /// The same with a row in its state. Where each key has a state of its own, [`Shard::with_row_of`] says whose.
+    ///
+    /// # Panics
+    /// If no workload could keep it.
     #[must_use]
     pub fn with_row(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Shard {
-        self.desk.memory.borrow_mut().place(key.as_ref(), value.as_ref());
+        self.with_row_of("", key, value)
+    }
+
+    /// The same with a row that a call for `object` has left.
+    ///
+    /// # Panics
+    /// If no workload could keep it.
+    #[must_use]
+    pub fn with_row_of(self, object: &str, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Shard {
+        // It may be from before the bounds were set.
+        self.bound_writes(Some(Bounds::default()));
+        self.desk.tell("begin", &[object, ""]);
+        self.desk.set(key.as_ref(), value.as_ref()).expect("a row of a test");
+        self.desk.tell("end", &["done"]);
+        self.bound_writes(self.bounds);
         self
     }
 
@@ -143,30 +165,38 @@ impl Shard {
             headers: headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             body: body.as_ref().to_vec(),
         };
-        self.desk.calendar.borrow_mut().begin(key);
+        self.desk.tell("begin", &[key, method]);
         self.run(request)
     }
 
+    /// Has the handler carry out a call that has begun.
     fn run(&mut self, request: Request) -> Result<Reply, Failure> {
-        // What a call that panicked has left.
-        self.desk.memory.borrow_mut().roll_back();
-        self.desk.memory.borrow_mut().remove_expired(self.now());
-        self.desk.post.borrow_mut().begin(&request.key);
-        let host: Rc<dyn Host> = Rc::clone(&self.desk) as Rc<dyn Host>;
-        let result = (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host));
-        if let Ok(reply) = &result {
-            self.desk.memory.borrow().bounds().check(reply);
-        }
-        let mut memory = self.desk.memory.borrow_mut();
-        match result {
-            Ok(_) => {
-                memory.commit();
-                self.desk.calendar.borrow_mut().commit();
-                self.desk.post.borrow_mut().commit();
-            }
-            Err(_) => memory.roll_back(),
-        }
-        result
+        let host: Rc<dyn Host> = self.desk.clone();
+        let ended = catch_unwind(AssertUnwindSafe(|| {
+            let result = (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host));
+            result.inspect(|reply| self.bounds.unwrap_or_default().check(reply))
+        }));
+        let how = match ended {
+            Ok(Ok(_)) => "done",
+            Ok(Err(_)) => "refused",
+            Err(_) => "raised",
+        };
+        self.desk.tell("end", &[how]);
+        ended.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    /// The same for that of a timer or a message, if one has begun.
+    fn run_stored(&mut self, call: Said) -> Option<Result<Reply, Failure>> {
+        let [key, method, body, sender] = call.try_into().ok()?;
+        let headers = vec![(HEADER.to_owned(), text(&sender))];
+        Some(self.run(Request { key: text(&key), method: text(&method), headers, body: body? }))
+    }
+
+    fn bound_writes(&self, bounds: Option<Bounds>) {
+        let numbers =
+            bounds.map(|of| [of.key_bytes, of.value_bytes, of.changes, of.batch_bytes, of.state_bytes]);
+        let texts: Vec<String> = numbers.iter().flatten().map(usize::to_string).collect();
+        self.desk.tell("bounds", &texts.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
     /// Lets time pass, and calls the handler for each timer that becomes due meanwhile, in their order. Says how these calls
@@ -176,26 +206,7 @@ impl Shard {
     /// As [`Shard::call`].
     pub fn advance(&mut self, by: Duration) -> Vec<Result<Reply, Failure>> {
         let until = self.now().saturating_add(u64::try_from(by.as_millis()).unwrap_or(u64::MAX));
-        let mut ended = Vec::new();
-        loop {
-            let next = self.desk.calendar.borrow_mut().turn_to_next(until);
-            let Some((key, timer)) = next else {
-                self.desk.memory.borrow_mut().remove_expired(until);
-                return ended;
-            };
-            let request = Request {
-                key: key.clone(),
-                method: timer.method.clone(),
-                headers: vec![(HEADER.to_owned(), format!("timer {}", timer.name))],
-                body: timer.body.clone(),
-            };
-            self.desk.calendar.borrow_mut().fire(&key, &timer);
-            let result = self.run(request);
-            if result.is_err() {
-                self.desk.calendar.borrow_mut().set_aside(&key, &timer);
-            }
-            ended.push(result);
-        }
+        std::iter::from_fn(|| self.run_stored(self.desk.tell("next-timer", &[&until.to_string()]))).collect()
     }
 
     /// Calls the handler for each message that was sent to a key of this workload, in their order, and for those that these calls
@@ -204,44 +215,49 @@ impl Shard {
     /// # Panics
     /// As [`Shard::call`].
     pub fn deliver(&mut self) -> Vec<Result<Reply, Failure>> {
-        let own = self.desk.place.borrow().workload.clone();
-        let mut ended = Vec::new();
-        loop {
-            let next = self.desk.post.borrow_mut().take(&own);
-            let Some(Message { from, key, method, body, .. }) = next else { return ended };
-            self.desk.calendar.borrow_mut().begin(&key);
-            let headers = vec![(HEADER.to_owned(), from.header())];
-            ended.push(self.run(Request { key, method, headers, body }));
-        }
+        std::iter::from_fn(|| self.run_stored(self.desk.tell("next-message", &[]))).collect()
     }
 
     /// The messages that were sent and that [`Shard::deliver`] has not carried out, in their order: those for other workloads
     /// stay here.
     pub fn messages(&self) -> Vec<Message> {
-        self.desk.post.borrow().all()
+        let message = |row: &[Option<Vec<u8>>]| Message {
+            from: Sender { workload: self.desk.place().workload, key: text(&row[4]) },
+            workload: text(&row[0]),
+            key: text(&row[1]),
+            method: text(&row[2]),
+            body: row[3].clone().unwrap_or_default(),
+        };
+        self.desk.tell("messages", &[]).chunks(5).map(message).collect()
     }
 
     /// What the test's clock shows, in milliseconds since 1970: it stands still but for [`Shard::advance`].
     pub fn now(&self) -> u64 {
-        self.desk.calendar.borrow().now()
+        text(&self.desk.tell("now", &[])[0]).parse().unwrap_or_default()
     }
 
     /// The timers that a key has, by name.
     pub fn timers(&self, key: &str) -> Vec<Timer> {
-        self.desk.calendar.borrow().of(key)
+        let mut found: Vec<Timer> = Vec::new();
+        loop {
+            let page = self.desk.timers_of(Some(key), found.last().map(|last| &*last.name), u32::MAX);
+            if page.is_empty() {
+                return found;
+            }
+            found.extend(page);
+        }
     }
 
-    /// What the state keeps for a key.
+    /// What the state keeps for a key, as the last call has seen it.
     pub fn value(&self, key: impl AsRef<[u8]>) -> Option<Vec<u8>> {
-        let memory = self.desk.memory.borrow();
-        memory.committed().find(|(found, _)| found.as_slice() == key.as_ref()).map(|(_, value)| value.clone())
+        self.desk.get(key.as_ref())
     }
 
-    /// All that the state keeps, in the order of the keys.
+    /// All of that state, in the order of the keys.
     pub fn rows(&self) -> impl Iterator<Item = Row> + use<> {
-        let memory = self.desk.memory.borrow();
-        let rows: Vec<Row> = memory.committed().map(|(key, value)| (key.clone(), value.clone())).collect();
-        rows.into_iter()
+        // No row has a bucket.
+        let mut said = self.desk.tell("values", &[]).into_iter().flatten();
+        std::iter::from_fn(move || said.next().zip(said.next()))
     }
 
     /// What the handler has logged so far, those of failed calls included.
@@ -260,59 +276,6 @@ impl Bounds {
         ] {
             assert!(found <= max, "the reply has {found} {what}; {name} allows {max}");
         }
-    }
-}
-
-impl Host for Desk {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.memory.borrow().get(key)
-    }
-
-    fn set(&self, key: &[u8], value: &[u8]) -> Result<(), StateError> {
-        self.memory.borrow_mut().change(key, Some(value))
-    }
-
-    fn set_for(&self, key: &[u8], value: &[u8], after: Duration) -> Result<(), StateError> {
-        let time = self.calendar.borrow().now().saturating_add(after.as_millis() as u64);
-        self.memory.borrow_mut().set_until(key, value, time)
-    }
-
-    fn delete(&self, key: &[u8]) -> Result<(), StateError> {
-        self.memory.borrow_mut().change(key, None)
-    }
-
-    fn scan(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
-        self.memory.borrow().scan(start, end, usize::try_from(rows_max).unwrap_or(usize::MAX))
-    }
-
-    fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError> {
-        self.calendar.borrow_mut().set(name, due, method, body)
-    }
-
-    fn cancel_timer(&self, name: &str) -> Result<bool, StateError> {
-        Ok(self.calendar.borrow_mut().cancel(name))
-    }
-
-    fn timers(&self, after: Option<&str>, timers_max: u32) -> Vec<Timer> {
-        self.calendar.borrow().page(after, usize::try_from(timers_max).unwrap_or(usize::MAX))
-    }
-
-    fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError> {
-        let own = self.place.borrow();
-        self.post.borrow_mut().send((&own.workload, workload), key, method, body)
-    }
-
-    fn place(&self) -> Place {
-        self.place.borrow().clone()
-    }
-
-    fn config(&self, key: &str) -> Option<String> {
-        self.config.borrow().get(key).cloned()
-    }
-
-    fn log(&self, level: Level, context: &str, message: &str) {
-        let line = Line { level, context: context.to_owned(), message: message.to_owned() };
-        self.lines.borrow_mut().push(line);
     }
 }
 
@@ -393,7 +356,7 @@ mod tests {
             state.messages().send(call.text()?, "", "").map(|()| Reply::empty()).map_err(Failure::from)
         });
         assert!(
-            matches!(shard.call("a", "", long), Err(Failure::Failed(words)) if words.contains("512 bytes"))
+            matches!(shard.call("a", "", long), Err(Failure::Failed(words)) if words.contains("at most 512"))
         );
     }
 

@@ -69,10 +69,9 @@ pub(super) const RUST: &[Embedded] = &[
     ("src/sender.rs", include_str!("../../../../sdk/rust/src/sender.rs")),
     ("src/messages.rs", include_str!("../../../../sdk/rust/src/messages.rs")),
     ("src/testing.rs", include_str!("../../../../sdk/rust/src/testing.rs")),
-    ("src/testing/post.rs", include_str!("../../../../sdk/rust/src/testing/post.rs")),
     ("src/testing/bounds.rs", include_str!("../../../../sdk/rust/src/testing/bounds.rs")),
-    ("src/testing/calendar.rs", include_str!("../../../../sdk/rust/src/testing/calendar.rs")),
-    ("src/testing/memory.rs", include_str!("../../../../sdk/rust/src/testing/memory.rs")),
+    ("src/testing/desk.rs", include_str!("../../../../sdk/rust/src/testing/desk.rs")),
+    ("src/testing/pipe.rs", include_str!("../../../../sdk/rust/src/testing/pipe.rs")),
     ("src/timer.rs", include_str!("../../../../sdk/rust/src/timer.rs")),
     ("src/timers.rs", include_str!("../../../../sdk/rust/src/timers.rs")),
 ];

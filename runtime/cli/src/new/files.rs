@@ -34,23 +34,28 @@ pub(super) fn files(project: &Project, http: bool) -> Vec<File> {
         Language::Rust => {
             files.below("src", &[("lib.rs", include_str!("../../../../sdk/templates/rust/lib.rs"))]);
             files.below(SDK, RUST);
+            files.note_program(SDK);
             files.below(&format!("{SDK}/wit"), WIT);
         }
         Language::Javascript => {
             files.below(SDK, JAVASCRIPT);
+            files.note_program(SDK);
             files.below("wit", WIT);
         }
         Language::Python => {
             files.below("", PYTHON);
+            files.note_program("");
             files.below("wit", WIT);
         }
         Language::C => {
             files.below("", C);
             files.below("wit", WIT);
         }
-        Language::Go => files.below(SDK, GO),
+        Language::Go => {
+            files.below(SDK, GO);
+            files.note_program(SDK);
+        }
     }
-    files.note_program(project.language);
     files.put(
         ".gitignore".into(),
         format!("*.wasm\n/target\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n"),
@@ -92,12 +97,7 @@ impl Files<'_> {
         }
     }
 
-    fn note_program(&mut self, language: Language) {
-        let sdk = match language {
-            Language::Python => "",
-            Language::Javascript | Language::Go => SDK,
-            Language::Rust | Language::C => return,
-        };
+    fn note_program(&mut self, sdk: &str) {
         if let Ok(program) = std::env::current_exe() {
             self.put(joined(sdk, PROGRAM_FILE), format!("{}\n", program.display()));
         }

@@ -33,10 +33,10 @@ impl Session {
     pub(super) fn new(project: Option<Deployed>) -> Session {
         let manifest = project.as_ref().map(|project| &project.manifest);
         let scope = manifest.map(|manifest| manifest.state_scope).unwrap_or_default();
-        let bounds = manifest.map(|manifest| WriteBounds::of(&manifest.limits)).unwrap_or_default();
+        let world = World::new(scope, bounds_of(manifest));
         let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
         let (key, method) = Default::default();
-        Session { project, world: World::new(scope, bounds), name, call: None, key, method }
+        Session { project, world, name, call: None, key, method }
     }
 
     /// The line that answers a line.
@@ -64,6 +64,7 @@ impl Session {
             }
             "now" => Ok(said.text(self.world.now())),
             "name" => asked.next().map(|name| self.name = name).map(|()| said),
+            "bounds" => self.bound_writes(asked).map(|()| said),
             "begin" => self.begin(&asked.next::<String>()?, asked.next()?).map(|()| said),
             "end" => self.end(&asked.next::<String>()?).map(|()| said),
             "next-timer" => {
@@ -96,6 +97,21 @@ impl Session {
             "send" => self.send(asked).map(|()| said),
             _ => self.import(word, asked),
         }
+    }
+
+    /// Has calls go by the bounds of a test, or without any by the project's.
+    fn bound_writes(&mut self, mut asked: Asked<'_>) -> anyhow::Result<()> {
+        self.world.bounds = match asked.maybe()? {
+            Some(key_bytes) => WriteBounds {
+                key_bytes,
+                value_bytes: asked.next()?,
+                changes: asked.next()?,
+                batch_bytes: asked.next()?,
+                state_bytes: asked.next()?,
+            },
+            None => bounds_of(self.manifest()),
+        };
+        Ok(())
     }
 
     fn expect_no_call(&self) -> anyhow::Result<()> {
@@ -178,6 +194,10 @@ impl Session {
         self.world.end(call, Run::Done, &self.name)?;
         Ok(said)
     }
+}
+
+fn bounds_of(manifest: Option<&Manifest>) -> WriteBounds {
+    manifest.map(|manifest| WriteBounds::of(&manifest.limits)).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -57,7 +57,9 @@ func BucketGet(bucket, key string) ([]byte, error) {
 }
 
 // BucketSet writes a value of a bucket.
-func BucketSet(bucket, key string, value []byte) error { return failure(write("set", bucket, key, value)) }
+func BucketSet(bucket, key string, value []byte) error {
+	return failure(write("set", bucket, key, value))
+}
 
 // BucketDelete removes a key of a bucket.
 func BucketDelete(bucket, key string) error { return failure(try("delete", bucket, key)) }

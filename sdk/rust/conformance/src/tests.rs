@@ -1,4 +1,4 @@
-//! The methods, each against a shard in memory.
+//! The methods, each on a shard without a cluster.
 
 use std::time::Duration;
 

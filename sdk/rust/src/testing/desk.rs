@@ -1,0 +1,125 @@
+//! The host's side of a test: each import is a line to `shardloom world`.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Line;
+use super::pipe::{Pipe, Said, Value, text};
+use crate::host::{Host, Level, Place, Row};
+use crate::state_error::StateError;
+use crate::timer::{Due, Timer};
+
+/// What a handler under test can ask for.
+#[derive(Debug)]
+pub(super) struct Desk {
+    pipe: RefCell<Pipe>,
+    pub(super) config: RefCell<BTreeMap<String, String>>,
+    pub(super) place: RefCell<Place>,
+    pub(super) lines: RefCell<Vec<Line>>,
+}
+
+impl Desk {
+    /// With the name and the settings of the project.
+    pub(super) fn open() -> Desk {
+        let (config, place, lines) = Default::default();
+        let desk = Desk { pipe: RefCell::new(Pipe::open()), config, place, lines };
+        let project = desk.tell("reset", &[]);
+        desk.place.borrow_mut().workload = text(&project[0]);
+        desk.config.borrow_mut().extend(project[1..].chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))));
+        desk
+    }
+
+    fn ask(&self, word: &str, values: &[Value<'_>]) -> Result<Said, StateError> {
+        self.pipe.borrow_mut().ask(word, values)
+    }
+
+    /// Sends a line of texts that is never refused.
+    pub(super) fn tell(&self, word: &str, texts: &[&str]) -> Said {
+        let values: Vec<Value<'_>> = texts.iter().map(|text| of(text)).collect();
+        self.read(word, &values)
+    }
+
+    fn read(&self, word: &str, values: &[Value<'_>]) -> Said {
+        self.ask(word, values).expect("only writes are refused")
+    }
+
+    /// A page of the timers of a key, or of the call under way.
+    pub(super) fn timers_of(&self, key: Option<&str>, after: Option<&str>, timers_max: u32) -> Vec<Timer> {
+        let said = self.read("timers", &[key.and_then(of), after.and_then(of), of(&timers_max.to_string())]);
+        let timer = |row: &[Option<Vec<u8>>]| Timer {
+            name: text(&row[0]),
+            due_at: text(&row[1]).parse().ok(),
+            every: text(&row[2]).parse().ok().map(Duration::from_millis),
+            method: text(&row[3]),
+            body: row[4].clone().unwrap_or_default(),
+        };
+        said.chunks(5).map(timer).collect()
+    }
+}
+
+fn of(text: &str) -> Value<'_> {
+    Some(text.as_bytes())
+}
+
+fn milliseconds(span: Duration) -> String {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX).to_string()
+}
+
+impl Host for Desk {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.read("get", &[None, Some(key)]).remove(0)
+    }
+
+    fn set(&self, key: &[u8], value: &[u8]) -> Result<(), StateError> {
+        self.ask("set", &[None, Some(key), Some(value)]).map(drop)
+    }
+
+    fn set_for(&self, key: &[u8], value: &[u8], after: Duration) -> Result<(), StateError> {
+        self.ask("set-for", &[None, Some(key), Some(value), of(&milliseconds(after))]).map(drop)
+    }
+
+    fn delete(&self, key: &[u8]) -> Result<(), StateError> {
+        self.ask("delete", &[None, Some(key)]).map(drop)
+    }
+
+    fn scan(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
+        let mut said =
+            self.read("scan", &[Some(start), end, of(&rows_max.to_string())]).into_iter().flatten();
+        std::iter::from_fn(|| said.next().zip(said.next())).collect()
+    }
+
+    fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError> {
+        let (kind, time) = match due {
+            Due::After(after) => ("after", milliseconds(after)),
+            Due::At(time) => ("at", time.to_string()),
+            Due::Every(every) => ("every", milliseconds(every)),
+        };
+        self.ask("set-timer", &[of(name), of(kind), of(&time), of(method), Some(body)]).map(drop)
+    }
+
+    fn cancel_timer(&self, name: &str) -> Result<bool, StateError> {
+        Ok(text(&self.ask("cancel-timer", &[of(name)])?[0]) == "true")
+    }
+
+    fn timers(&self, after: Option<&str>, timers_max: u32) -> Vec<Timer> {
+        self.timers_of(None, after, timers_max)
+    }
+
+    fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError> {
+        self.ask("send", &[workload.and_then(of), of(key), of(method), Some(body)]).map(drop)
+    }
+
+    fn place(&self) -> Place {
+        self.place.borrow().clone()
+    }
+
+    fn config(&self, key: &str) -> Option<String> {
+        self.config.borrow().get(key).cloned()
+    }
+
+    fn log(&self, level: Level, context: &str, message: &str) {
+        let line = Line { level, context: context.to_owned(), message: message.to_owned() };
+        self.lines.borrow_mut().push(line);
+    }
+}
