@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::panic::resume_unwind;
+use std::pin::Pin;
 use std::sync::LazyLock;
 use std::task::Poll;
 
@@ -34,9 +35,8 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 /// Dropping the future drops the call.
 pub(crate) async fn run<T: Send + 'static>(
     clock: Clock,
-    call: impl Future<Output = T> + Send + 'static,
+    mut call: Pin<Box<impl Future<Output = T> + Send + 'static>>,
 ) -> T {
-    let mut call = Box::pin(call);
     let ended = poll_fn(|context| match call.as_mut().poll(context) {
         Poll::Ready(ended) => Poll::Ready(Some(ended)),
         Poll::Pending if clock.is_long() => Poll::Ready(None),

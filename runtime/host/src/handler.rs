@@ -4,6 +4,7 @@ mod streamed;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -261,11 +262,11 @@ impl HandlerInstance {
         state: Arc<dyn StateView>,
     ) -> (HandlerInstance, CallEnd) {
         let clock = self.store.data().run_time.clock();
-        background::run(clock, async move {
+        let call = Box::pin(async move {
             let end = self.call(request, deadline, state).await;
             (self, end)
-        })
-        .await
+        });
+        background::run(clock, call).await
     }
 
     async fn run(&mut self, request: Request, deadline: Instant) -> Result<Reply, CallError> {
@@ -294,7 +295,8 @@ impl HandlerInstance {
             }
         };
         // A guest may wait for a clock or for a response, and then no tick checks its time.
-        let (outcome, usable) = match tokio::time::timeout_at(deadline.into(), clock.count(called)).await {
+        let ended = tokio::time::timeout_at(deadline.into(), clock.count(pin!(called))).await;
+        let (outcome, usable) = match ended {
             Err(_) => (Err(CallError::Timeout(TimeoutKind::Deadline)), false),
             Ok(Ok(Ended { result, usable })) => (result, usable),
             Ok(Err(error)) => {

@@ -132,7 +132,8 @@ impl Link {
         place: OwnedSemaphorePermit,
     ) -> Result<Bytes, TransportError> {
         if class == Class::Bulk || class == Class::Join || body.len() > self.options.shared_body_bytes_max {
-            return request_on_own_stream(&self.wire, &self.options, class, body, deadline).await;
+            // Boxed, since every small request would carry the room for it.
+            return Box::pin(request_on_own_stream(&self.wire, &self.options, class, body, deadline)).await;
         }
         let (reply, replied) = oneshot::channel();
         let sent = Arc::new(AtomicU64::new(NOT_SENT));

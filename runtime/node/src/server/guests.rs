@@ -120,9 +120,14 @@ impl Guests {
     /// # Errors
     /// [`GuestError`], when no live node has it or it is none.
     pub async fn handler(&self, component: &Digest) -> Result<PreparedHandler, GuestError> {
-        if let Some(ready) = self.handlers.find(component) {
-            return Ok(ready);
+        match self.handlers.find(component) {
+            Some(ready) => Ok(ready),
+            // Boxed, since every call would carry the room for compiling.
+            None => Box::pin(self.load_handler(component)).await,
         }
+    }
+
+    async fn load_handler(&self, component: &Digest) -> Result<PreparedHandler, GuestError> {
         let _gate = self.under_way.enter(*component).await;
         if let Some(ready) = self.handlers.find(component) {
             return Ok(ready);

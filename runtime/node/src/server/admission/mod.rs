@@ -54,7 +54,8 @@ impl Admission {
             Callers::Open | Callers::Token => Shown::Token(Digest(digest(bearer))),
             Callers::Jwt { issuer, audience } => {
                 let audience = audience.as_deref().unwrap_or(&workload.name);
-                let subject = self.issuers.subject(bearer, issuer, audience).await?;
+                // Boxed, since every call would carry the room for fetching keys.
+                let subject = Box::pin(self.issuers.subject(bearer, issuer, audience)).await?;
                 let (issuer, audience) = (issuer.clone(), audience.to_owned());
                 Shown::Issued(Issued { issuer, audience, subject })
             }

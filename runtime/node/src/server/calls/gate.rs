@@ -4,6 +4,7 @@
 //! committed up to the newest write that the call can have seen, refusals and traps included (rule 25).
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -98,8 +99,9 @@ impl Gate {
     }
 
     /// Runs a call while results of the calls before it leave as they may: a slow guest holds up nobody who is done. Says how many have left.
-    pub async fn beside<T>(&mut self, call: impl Future<Output = T>) -> (T, usize) {
-        let mut call = std::pin::pin!(call);
+    ///
+    /// The call stays where its caller has pinned it: to move it would copy kilobytes.
+    pub async fn beside<T>(&mut self, mut call: Pin<&mut impl Future<Output = T>>) -> (T, usize) {
         let mut left = 0;
         loop {
             tokio::select! {

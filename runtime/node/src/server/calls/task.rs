@@ -16,6 +16,7 @@ mod timer;
 mod warm;
 mod writing;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -140,7 +141,7 @@ impl ShardTask {
     async fn turn(&mut self, job: &Job) -> ((Option<Leave>, Option<OwnedSemaphorePermit>), usize) {
         let (leave, over) = match &job.object {
             Some(object) => {
-                let (leave, over) = self.gate.beside(object.begin()).await;
+                let (leave, over) = self.gate.beside(pin!(object.begin())).await;
                 (Some(leave), over)
             }
             None => (None, 0),
@@ -154,7 +155,7 @@ impl ShardTask {
             return (None, 0);
         }
         let context = Arc::clone(&self.context);
-        self.gate.beside(context.instances.turn(&job.workload.name)).await
+        self.gate.beside(pin!(context.instances.turn(&job.workload.name))).await
     }
 
     /// Waits for the component to be compiled, as after an upgrade, which may take a minute: the call has not begun until then, and
@@ -176,7 +177,7 @@ impl ShardTask {
                 let _ = tokio::time::timeout(TIME_WAIT_MAX, time.known()).await;
             }
         };
-        self.gate.beside(ready).await.1
+        self.gate.beside(pin!(ready)).await.1
     }
 
     /// Runs a call whose ticket is used, and says how many are over then.
@@ -215,7 +216,7 @@ impl ShardTask {
         let mut tally = self.tally(&workload, called);
         let mut gate = std::mem::take(&mut self.gate);
         let (Ended { outcome, wrote, upto }, left) =
-            gate.beside(self.call(&job, needs, &workload, (&view, &opened))).await;
+            gate.beside(pin!(self.call(&job, needs, &workload, (&view, &opened)))).await;
         self.gate = gate;
         if let Outcome::Ran { answer, .. } = &outcome {
             self.reply_bytes = answer.as_ref().map_or(0, |reply| reply.body.len());
@@ -386,7 +387,7 @@ impl ShardTask {
             }
         };
         if let Some(streams) = needs.exchange.as_ref().and_then(|exchange| exchange.take()) {
-            return self.stream((job, &request, &allowed), warm, streams, (opened, view)).await;
+            return Box::pin(self.stream((job, &request, &allowed), warm, streams, (opened, view))).await;
         }
         let guest_request = to_host(&request);
         let ran = self.carry_out((job, &allowed, opened), warm, guest_request, view).await;

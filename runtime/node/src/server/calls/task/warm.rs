@@ -167,7 +167,7 @@ impl ShardTask {
         })?;
         let limits = guests::limits(&workload.spec.limits);
         let setting = self.setting(workload, opened);
-        let instance = HandlerInstance::instantiate(&handler, &limits, setting)
+        let instance = Box::pin(HandlerInstance::instantiate(&handler, &limits, setting))
             .await
             .map_err(|error| outcome::instantiate_problem(&error))?;
         let metrics = &self.context.metrics;
