@@ -32,7 +32,7 @@ test("two sessions on one shard have a bucket each", async () => {
   const [mine, yours] = [await begin(), await begin()];
   for (const session of [mine, yours]) await ask(session, "PUT", "/cart", "1");
   const ids = [mine, yours].map((cookie) => cookie.split("=")[1]);
-  assert.deepEqual([...new Set(world.values().map(({ bucket }) => bucket))].sort(), ids.map((id) => `session/${id}`).sort());
+  assert.deepEqual([...world.buckets.rows.keys()].sort(), ids.map((id) => `session/${id}`).sort());
 });
 
 test("what is taken out is gone, and so is a session that ends", async () => {

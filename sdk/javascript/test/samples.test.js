@@ -12,7 +12,7 @@ const handlerOf = async (source) => (await import(`data:text/javascript,${encode
 beforeEach(() => world.reset());
 
 /** Whose rows there are, by the names of the buckets. */
-const buckets = () => [...new Set(world.values().map(({ bucket }) => bucket))].sort();
+const buckets = () => [...world.buckets.rows.keys()].sort();
 
 /** The first sample of a section of the README. */
 const shownIn = (section) => read("../README.md").split(`\n## ${section}\n`)[1].match(/```ts\n([^]*?)```/)[1];
@@ -21,9 +21,9 @@ test("a seat is held for ten minutes in the README's sample", async () => {
   const handler = await handlerOf(shownIn("Timers"));
   world.call(handler, "12A", "hold", "Ada");
   await world.advance(599_999);
-  assert.equal(world.values().length, 1);
+  assert.equal(world.rows.size, 1);
   await world.advance(1);
-  assert.equal(world.values().length, 0);
+  assert.equal(world.rows.size, 0);
 });
 
 test("a login ends after half an hour in the README's sample", async () => {
@@ -39,7 +39,7 @@ test("who follows and who is followed both know it in the README's sample", asyn
   const handler = await handlerOf(shownIn("Messages"));
   world.call(handler, "ada", "follow", "bob");
   await world.deliver();
-  const rows = world.values().map(({ key }) => key);
+  const rows = [...world.rows.keys()].sort();
   assert.deepEqual(rows, ["ada\0follows\0bob", "bob\0followers\0ada"]);
   assert.throws(() => world.call(handler, "bob", "followed"), { tag: "invalid" });
 });

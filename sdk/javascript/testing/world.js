@@ -81,6 +81,21 @@ class World {
     return rows(3, "values").map(([bucket, key, value]) => ({ bucket: bucket ? text(bucket) : undefined, key: text(key), value }));
   }
 
+  /** A copy of those outside of buckets, by key. Each character of a key stands for a byte. */
+  get rows() {
+    const own = rows(3, "values").filter(([bucket]) => !bucket);
+    return new Map(own.map(([, key, value]) => [Buffer.from(key).toString("latin1"), value]));
+  }
+
+  /** In its `rows`, a copy of those in buckets, by bucket and key. */
+  get buckets() {
+    const found = new Map();
+    for (const { bucket, key, value } of this.values()) {
+      if (bucket !== undefined) found.set(bucket, (found.get(bucket) ?? new Map()).set(key, value));
+    }
+    return { rows: found };
+  }
+
   /** Makes one call as the host does: all of its writes are kept, or none. */
   call(handler, key, method = "", body = "", headers = []) {
     this.begin("begin", key, method);
