@@ -19,12 +19,12 @@ pub struct ClusterTime {
     told: Notify,
     /// How often it was set back.
     set_back: AtomicU64,
+    /// The latest that a guest has read, in nanoseconds since 1970.
+    shown: AtomicU64,
 }
 
 /// Clocks that are set by NTP go back by less, in milliseconds.
 const SET_BACK_MS: u64 = 500;
-/// What members tell is rounded, in milliseconds: a guest must not see the time go back for that.
-const ROUNDED_MS: u64 = 2;
 
 impl Default for ClusterTime {
     fn default() -> ClusterTime {
@@ -33,27 +33,32 @@ impl Default for ClusterTime {
             then: AtomicU64::new(0),
             told: Notify::new(),
             set_back: AtomicU64::new(0),
+            shown: AtomicU64::new(0),
         }
     }
 }
 
 impl ClusterTime {
-    /// What it is; none as long as not enough members have told.
-    pub fn since_1970(&self) -> Option<Duration> {
-        let then = self.then.load(Ordering::Relaxed);
-        (then > 0).then(|| Duration::from_millis(then) + self.began.elapsed())
-    }
-
-    /// The same in milliseconds.
+    /// Milliseconds since 1970; none as long as not enough members have told.
     pub fn now(&self) -> Option<u64> {
         self.since_1970().map(|now| now.as_millis() as u64)
     }
 
+    /// What guests read. Answers of members take time, so each corrects it by a little: then it stands still, and does
+    /// not go back.
+    pub fn for_guests(&self) -> Option<Duration> {
+        let now = self.since_1970()?;
+        let nanos = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+        let latest = Duration::from_nanos(self.shown.fetch_max(nanos, Ordering::Relaxed));
+        if latest > now + Duration::from_millis(SET_BACK_MS) {
+            self.shown.store(nanos, Ordering::Relaxed);
+            return Some(now);
+        }
+        Some(now.max(latest))
+    }
+
     /// Notes what it is at this moment.
     pub fn set(&self, now: u64) {
-        if self.now().is_some_and(|before| before.abs_diff(now) <= ROUNDED_MS) {
-            return;
-        }
         if self.now().is_some_and(|before| before > now.saturating_add(SET_BACK_MS)) {
             self.set_back.fetch_add(1, Ordering::Relaxed);
         }
@@ -73,6 +78,11 @@ impl ClusterTime {
         if self.now().is_none() {
             told.await;
         }
+    }
+
+    fn since_1970(&self) -> Option<Duration> {
+        let then = self.then.load(Ordering::Relaxed);
+        (then > 0).then(|| Duration::from_millis(then) + self.began.elapsed())
     }
 
     fn elapsed(&self) -> u64 {
@@ -98,5 +108,16 @@ mod tests {
             assert!((told..told + MEANWHILE).contains(&now), "{now}");
         }
         assert_eq!(time.times_set_back(), 1);
+    }
+
+    #[test]
+    fn guests_see_it_go_back_only_when_clocks_are_set_back() {
+        let time = ClusterTime::default();
+        time.set(1_000_000);
+        let first = time.for_guests().unwrap();
+        time.set(first.as_millis() as u64 - SET_BACK_MS / 2);
+        assert!(time.for_guests().unwrap() >= first);
+        time.set(1_000_000 - 2 * MEANWHILE);
+        assert!(time.for_guests().unwrap() < first);
     }
 }

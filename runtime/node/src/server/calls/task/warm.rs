@@ -184,7 +184,7 @@ impl ShardTask {
     fn clock(&self) -> Clock {
         let (time, own) = (Arc::clone(&self.context.time), Clock::default());
         // Calls wait until it is known: the machine's own is for clusters whose members are not all of this build.
-        Clock::new(move || time.since_1970().unwrap_or_else(|| own.since_1970()))
+        Clock::new(move || time.for_guests().unwrap_or_else(|| own.since_1970()))
     }
 
     /// Where the spans of guests go.
