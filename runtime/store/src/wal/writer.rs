@@ -1,6 +1,7 @@
 //! The one writer: everything that is queued goes into one batch, one write, one fdatasync.
 
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,6 +26,8 @@ const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 /// The next segment is prepared when this part of the current one is used. The rest is the reserve for
 /// records that free space when the disk is full.
 const PREPARE_AT_FRACTION: u64 = 4;
+/// Beyond this part the writer waits for that: else entries may take the reserve before the disk is found full.
+const PREPARED_AT_FRACTION: u64 = 2;
 /// How long to wait for more records before a sync, as a part of the duration of the last fdatasync.
 const GATHER_FRACTION: u32 = 4;
 /// But no longer than this.
@@ -117,9 +120,12 @@ impl Writer {
     /// Waits for work; nothing, when the log is to close and all is written.
     fn take(&mut self) -> Result<Option<Taken>, WalError> {
         let core = self.core.clone();
+        // Not under the lock: others go on reading meanwhile.
+        let mut awaited = self.prepared(true);
         let mut state = core.lock();
         loop {
-            self.look_after_next(&mut state)?;
+            let prepared = awaited.take().or_else(|| self.prepared(false));
+            self.look_after_next(&mut state, prepared)?;
             let room = self.segment.header.file_bytes.saturating_sub(self.end);
             state.room = room;
             let due = Cleaner::due(&state, core.options.segment_bytes, room);
@@ -289,29 +295,39 @@ impl Writer {
         Ok(())
     }
 
+    /// What has come of preparing the next segment, if that is over, or has to be waited for.
+    fn prepared(&mut self, may_wait: bool) -> Option<io::Result<File>> {
+        let waits = may_wait && self.end > self.segment.header.file_bytes / PREPARED_AT_FRACTION;
+        if !matches!(&self.next, Next::Preparing(preparation) if waits || preparation.is_finished()) {
+            return None;
+        }
+        let unprepared = Next::Unprepared { not_before: Some(Instant::now() + DISK_FULL_RETRY) };
+        match std::mem::replace(&mut self.next, unprepared) {
+            Next::Preparing(preparation) => Some(preparation.finish()),
+            Next::Ready(_) | Next::Unprepared { .. } => None,
+        }
+    }
+
     /// Has the next segment prepared in time, and notes whether the disk has room for it.
-    fn look_after_next(&mut self, state: &mut State) -> Result<(), WalError> {
+    fn look_after_next(
+        &mut self,
+        state: &mut State,
+        prepared: Option<io::Result<File>>,
+    ) -> Result<(), WalError> {
         let failed = WalError::failed("preparing a segment after", &self.segment.path);
-        if let Next::Preparing(preparation) = &self.next
-            && preparation.is_finished()
-        {
-            let unprepared = Next::Unprepared { not_before: Some(Instant::now() + DISK_FULL_RETRY) };
-            let Next::Preparing(preparation) = std::mem::replace(&mut self.next, unprepared) else {
-                return Ok(());
-            };
-            match preparation.finish().map_err(&failed) {
-                Ok(file) => {
-                    self.next = Next::Ready(file);
-                    state.disk_full = false;
-                }
-                Err(WalError::DiskFull { dir, .. }) => {
-                    if !state.disk_full {
-                        tracing::warn!(dir = %dir.display(), "the disk is full: entries are refused");
-                    }
-                    state.disk_full = true;
-                }
-                Err(error) => return Err(error),
+        match prepared.map(|prepared| prepared.map_err(&failed)) {
+            Some(Ok(file)) => {
+                self.next = Next::Ready(file);
+                state.disk_full = false;
             }
+            Some(Err(WalError::DiskFull { dir, .. })) => {
+                if !state.disk_full {
+                    tracing::warn!(dir = %dir.display(), "the disk is full: entries are refused");
+                }
+                state.disk_full = true;
+            }
+            Some(Err(error)) => return Err(error),
+            None => {}
         }
         let due = self.end > self.segment.header.file_bytes / PREPARE_AT_FRACTION;
         if let Next::Unprepared { not_before } = &self.next
@@ -333,7 +349,7 @@ struct EndGuard {
 impl Drop for EndGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let source = Arc::new(std::io::Error::other("the writer panicked"));
+            let source = Arc::new(io::Error::other("the writer panicked"));
             self.core.end(WalError::Failed { step: "writing", file: self.core.dir.to_path_buf(), source });
         }
     }
