@@ -387,8 +387,12 @@ async fn a_guest_ends_with_its_epoch_and_its_call_waits_for_the_next_owner() {
     let moved = async {
         until("the guest runs", || owner.instances.get() == 1).await;
         world.change(|view| propose(view, [shard(&key)]));
-        world.state(shard(&key)).end_epoch();
-        until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
+        until("the call waits", || {
+            // Again and again: unlike a real state, this one shows the next epoch to whoever asks late.
+            world.state(shard(&key)).end_epoch();
+            world.server(0).metrics.calls_waiting.get() == 1
+        })
+        .await;
     };
     tokio::select! {
         reply = client.call_with("scripted", &key, "", &[("shardloom-timeout-ms", "60000")], b"loop") => {
