@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 use shardloom::server::config::HttpConfig;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::access::create;
 use crate::client::{Client, Reply, key_of};
@@ -178,5 +180,18 @@ async fn a_caller_whose_body_nobody_wants_hears_that_the_connection_ends() {
         let reply = client.send("POST", "/v1/call/nobody/key", &[], &vec![0; bytes]).await;
         let says_so = reply.headers.get("connection").is_some_and(|value| value == "close");
         assert_eq!((reply.status, says_so), (404, is_last), "{bytes}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn so_does_one_whose_short_body_is_late() {
+    let world = World::start(1).await;
+    for more in ["", "expect: 100-continue\r\n"] {
+        let mut caller = TcpStream::connect(world.address(0)).await.unwrap();
+        let head = format!("POST /v1/call/nobody/key HTTP/1.1\r\nhost: x\r\ncontent-length: 1\r\n{more}\r\n");
+        caller.write_all(head.as_bytes()).await.unwrap();
+        let mut reply = String::new();
+        caller.read_to_string(&mut reply).await.unwrap();
+        assert!(reply.starts_with("HTTP/1.1 404") && reply.contains("connection: close"), "{reply}");
     }
 }

@@ -173,7 +173,7 @@ where
         let is_older = request.version() < Version::HTTP_2;
         async move {
             let hold = || InHand::clone(&held);
-            let unread = Unread::default();
+            let (unread, waits) = (Unread::default(), request.headers().contains_key(header::EXPECT));
             let mut request = request.map(|body| Body::new(Held { body: unread.of(body), _in_hand: hold() }));
             request.extensions_mut().insert(Peer(from));
             if carrier == Carrier::Tls {
@@ -181,8 +181,8 @@ where
             }
             let mut response = share.answer(routes.call(request)).await;
             // Later versions say it for all requests at once.
-            let is_last = leave.is_cancelled() || unread.is_so();
-            if let (true, true, Ok(response)) = (is_last, is_older, &mut response) {
+            let is_last = is_older && (unread.is_left(waits).await || leave.is_cancelled());
+            if let (true, Ok(response)) = (is_last, &mut response) {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             response.map(|response| response.map(|body| Held { body, _in_hand: hold() }))
