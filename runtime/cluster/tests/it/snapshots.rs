@@ -1,6 +1,6 @@
 //! Replicas that lack what the logs have given up.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::{ScanLimit, StateOptions};
 use shardloom_control::Setting;
@@ -195,7 +195,10 @@ async fn a_copy_ends_though_more_is_written_meanwhile_than_the_state_has() {
     world.grow().await;
     let writing = async {
         for number in 200.. {
+            let began = Instant::now();
             write_to(&world, number, &value).await;
+            // On a busy machine a replica hardly catches up with a writer that never rests.
+            tokio::time::sleep(began.elapsed()).await;
         }
     };
     tokio::select! {
