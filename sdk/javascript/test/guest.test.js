@@ -418,7 +418,7 @@ test("a timer sends messages, and a message sets timers", async () => {
 test("handlers that answer each other without end end the test", async () => {
   const handler = serve(({ sender }) => messages.send(sender?.key ?? "b", "ping"));
   world.call(handler, "a");
-  await assert.rejects(world.deliver(), /after 10000 calls there are still messages: ping for [ab] is next/);
+  await assert.rejects(world.deliver(), /after 100000 calls there are still messages: ping for [ab] is next/);
 });
 
 test("a message that is not taken is a refusal", () => {

@@ -11,7 +11,7 @@ import { incoming, outgoing } from "./http.js";
 import { Declined, ask, rows, text } from "./pipe.js";
 
 /** Calls that one `deliver` makes: handlers may answer each other without end, and a test should not. */
-const CALLS_MAX = 10_000;
+const CALLS_MAX = 100_000;
 /** Timers that are read at once. */
 const PAGE_TIMERS = 1000;
 /** What a handler throws to refuse a call has one of these tags. */
