@@ -6,8 +6,9 @@ import { fileURLToPath } from "node:url";
 import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_threads";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-/** Milliseconds after which no answer comes any more: one takes less than one. */
+/** Milliseconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this. */
 const ANSWER_WAIT_MAX = 60_000;
+const SILENT = "`shardloom world` does not answer: see that SHARDLOOM_BIN, or else the PATH, names a shardloom of this SDK's version";
 
 /** The host does not take what a handler asks for: `tag` is as the interfaces name it. */
 export class Declined extends Error {
@@ -41,7 +42,7 @@ export function ask(word, ...values) {
   port.postMessage([word, ...values.map(hex)].join(" "));
   // The wake-up for the answer before may come late.
   while (Atomics.wait(answered, 0, before, ANSWER_WAIT_MAX) === "ok");
-  const { line, trouble = "`shardloom world` does not answer" } = receiveMessageOnPort(port)?.message ?? {};
+  const { line, trouble = SILENT } = receiveMessageOnPort(port)?.message ?? {};
   if (line === undefined) throw new Error(trouble);
   const [tag, ...words] = line.split(" ");
   const said = words.map((word) => (word === "-" ? null : new Uint8Array(Buffer.from(word, "hex"))));

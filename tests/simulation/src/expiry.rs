@@ -72,7 +72,7 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
         };
         done.map_err(|wrong| Violation(format!("step {step}: {}", wrong.0)))?;
     }
-    // Nobody calls any more: the timer alone has to remove the rest.
+    // Without calls, the timer alone has to remove the rest.
     run.now += 1_000;
     for _ in 0..KEYS {
         run.fire()?;
