@@ -245,6 +245,17 @@ static inline bool sl_timer_at(sl_bytes name, uint64_t ms, sl_bytes method, sl_b
   return sl_timer_set(name, due, method, body, refusal);
 }
 
+// The same for one that is due again and again by a calendar. `every` is such as `1 day`, `3 months` or `90 minutes`; days and longer
+// units keep the time of day through daylight saving. `first` is `2031-03-01 03:00`, `2031-03-01`, or `03:00` for today's, as the clocks
+// of `zone` show it: an IANA name, such as `Europe/Berlin` or `UTC`. Dates that are past are left out. All three must be UTF-8.
+static inline bool sl_timer_repeat(sl_bytes name, sl_bytes every, sl_bytes first, sl_bytes zone, sl_bytes method, sl_bytes body,
+                                   sl_refusal *refusal) {
+  sl_text named = {name.ptr, name.len}, called = {method.ptr, method.len};
+  shardloom_shard_calendar_dates_t dates = {.every = {every.ptr, every.len}, .first = {first.ptr, first.len}, .zone = {zone.ptr, zone.len}};
+  shardloom_shard_calendar_timer_error_t error;
+  return shardloom_shard_calendar_repeat(&named, &dates, &called, &body, &error) || sl_no_timer(refusal, &error);
+}
+
 // Removes a timer; `found` tells whether there was one of this name. False, with the refusal, where that is not taken.
 static inline bool sl_timer_cancel(sl_bytes name, bool *found, sl_refusal *refusal) {
   sl_text named = {name.ptr, name.len};

@@ -1,4 +1,4 @@
-//! Builds a guest in C: bindings by wit-bindgen, compiled by zig, made a component by wit-component.
+//! Builds a guest in C: bindings by wit-bindgen, compiled by zig, made a component by wit-component. Runs the tests in C.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,6 +43,33 @@ pub(crate) fn build(source: &Path, world: &str, flags: &[&str], work: &Path) -> 
     run(&mut zig)?;
     let core = fs::read(&core).with_context(|| core.display().to_string())?;
     ComponentEncoder::default().validate(true).module(&core)?.encode()
+}
+
+/// Runs the tests of the SDK and of its example; `program` is their `shardloom world`.
+pub(crate) fn test(program: &Path) -> Result<()> {
+    let work = tempfile::tempdir().context("a directory for the bindings")?;
+    if !has_sanitizers(work.path())? {
+        eprintln!("the tests in C are left out: no compiler with the address sanitizer is here");
+        return Ok(());
+    }
+    for world in [SHARD_HANDLER, HTTP] {
+        write_bindings(&repository().join("wit"), world, work.path())?;
+    }
+    // Without a file it runs those of the SDK.
+    for file in [None, Some("examples/rate-limiter/limiter_test.c")] {
+        let mut tests = Command::new(repository().join("sdk/c/test.sh"));
+        tests.current_dir(repository()).args(file);
+        run(tests.env("WIT_BINDINGS", work.path()).env("SHARDLOOM_BIN", program))?;
+    }
+    Ok(())
+}
+
+/// Whether the compiler that `test.sh` takes can link a program with its sanitizers.
+fn has_sanitizers(work: &Path) -> Result<bool> {
+    let source = work.join("empty.c");
+    fs::write(&source, "int main(void) { return 0; }\n").with_context(|| source.display().to_string())?;
+    let compile = "${CC:-cc} -fsanitize=address,undefined empty.c";
+    Ok(succeeds(Command::new("sh").current_dir(work).args(["-c", compile])))
 }
 
 /// Writes header, source and type section of the world; returns what is to be compiled and linked.

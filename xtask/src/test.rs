@@ -10,7 +10,9 @@ use clap::Args;
 use shardloom_harness::artefacts;
 
 use crate::programs::{self, Program};
-use crate::{conformance, debian, go_guest, guests, package_checks, page, second_try, step, wasm_target};
+use crate::{
+    c_guest, conformance, debian, go_guest, guests, package_checks, page, second_try, step, wasm_target,
+};
 
 /// The guest SDK and what it is checked with: no part of the workspace, since whoever writes a guest copies them.
 pub(crate) const SDK_MANIFESTS: [&str; 2] = ["sdk/rust/Cargo.toml", "sdk/rust/conformance/Cargo.toml"];
@@ -218,5 +220,5 @@ fn scripts() -> Result<()> {
     } else {
         eprintln!("the tests in JavaScript are left out: npm is not here");
     }
-    Ok(())
+    c_guest::test(&artefacts::binary()?)
 }

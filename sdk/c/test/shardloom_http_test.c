@@ -109,6 +109,22 @@ static void a_timer_that_is_not_taken_is_a_response_in_the_hosts_words(void) {
   CHECK(is_answered("this shard has no room for more keys"));
 }
 
+bool shardloom_shard_calendar_repeat(http_proxy_placed_string_t *name, shardloom_shard_calendar_dates_t *dates, http_proxy_placed_string_t *path,
+                                     http_proxy_placed_list_u8_t *body, shardloom_shard_calendar_timer_error_t *error) {
+  CHECK(sl_is(*name, "t") && sl_is(dates->every, "1 day") && sl_is(dates->first, "03:00") && sl_is(*path, "/ada") && sl_equal(*body, sl_c("b")));
+  *error = (shardloom_shard_calendar_timer_error_t){SHARDLOOM_SHARD_TIMERS_TIMER_ERROR_INVALID, .val.invalid = dates->zone};
+  return sl_is(dates->zone, "UTC");
+}
+
+static void a_timer_by_the_calendar_is_set_or_is_a_response_in_the_hosts_words(void) {
+  sl_response response = {.status = 200};
+  CHECK(sl_timer_repeat(sl_c("t"), sl_c("1 day"), sl_c("03:00"), sl_c("UTC"), sl_c("/ada"), sl_c("b"), &response) && response.status == 200);
+  CHECK(!sl_timer_repeat(sl_c("t"), sl_c("1 day"), sl_c("03:00"), sl_c("Mars"), sl_c("/ada"), sl_c("b"), &response));
+  CHECK(response.status == 500 && sl_equal(response.body, sl_c("Mars")));
+  sl_headers_free(&response.headers);
+  sl_free(&response.body);
+}
+
 // What the host says to the next message.
 static shardloom_shard_messages_message_error_t message_refusal;
 
@@ -367,6 +383,7 @@ int main(void) {
   a_path_has_parts();
   a_response_has_what_was_said_last();
   a_timer_that_is_not_taken_is_a_response_in_the_hosts_words();
+  a_timer_by_the_calendar_is_set_or_is_a_response_in_the_hosts_words();
   a_message_that_is_not_taken_is_a_response_in_the_hosts_words();
   a_value_that_expires_is_written_into_the_bucket_that_is_open();
   a_message_says_who_has_sent_it_and_a_timer_does_not();

@@ -104,12 +104,13 @@ static void a_message_that_is_not_taken_is_a_refusal(void) {
 }
 
 static void a_key_that_can_have_no_messages_is_refused_in_words(void) {
-  const char *words = "a key with messages has at most 512 bytes, and no zero byte";
   sl_failure failure;
   char key[514] = {0};
   memset(key, 'k', 513);
-  CHECK(!sl_message_send(sl_c(key), sl_c(""), sl_c(""), &failure) && refused_as(&failure, SL_FAILED, words));
-  CHECK(!sl_message_send((sl_bytes){(uint8_t *)"a\0b", 3}, sl_c(""), sl_c(""), &failure) && refused_as(&failure, SL_FAILED, words));
+  CHECK(!sl_message_send(sl_c(key), sl_c(""), sl_c(""), &failure));
+  CHECK(refused_as(&failure, SL_FAILED, "the message's key has 513 bytes; with messages a key has at most 512"));
+  CHECK(!sl_message_send((sl_bytes){(uint8_t *)"a\0b", 3}, sl_c(""), sl_c(""), &failure));
+  CHECK(refused_as(&failure, SL_FAILED, "the message's key has a zero byte: it can have no messages"));
   REFUSES(key, "to", "a", SL_FAILED);
   REPLIES(key + 1, "to", key + 1, "");
   world_reset();

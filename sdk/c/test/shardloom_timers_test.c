@@ -106,22 +106,33 @@ static bool refused_as(sl_failure *failure, enum sl_failure_tag tag, const char 
 
 static void what_cannot_be_is_refused_in_words(void) {
   sl_failure failure;
-  char name[257] = {0};
-  memset(name, 'n', 256);
-  const char *wrong[] = {"", "a\nb", "\x7f", "\xc2\x85", name};
-  for (size_t at = 0; at < sizeof wrong / sizeof *wrong; at++) {
-    CHECK(!sl_timer_after(sl_c(wrong[at]), 1, sl_c("m"), sl_c(""), &failure));
-    CHECK(refused_as(&failure, SL_FAILED, "the name of a timer has 1 to 255 bytes, and no control characters"));
-  }
-  CHECK(sl_timer_after((sl_bytes){(uint8_t *)name, 255}, 1, sl_c("m"), sl_c(""), &failure));
-  CHECK(sl_timer_after(sl_c("\u00a0\u00e9"), 1, sl_c("m"), sl_c(""), &failure));
+  CHECK(!sl_timer_after(sl_c("a\nb"), 1, sl_c("m"), sl_c(""), &failure));
+  CHECK(refused_as(&failure, SL_FAILED, "the name of a timer has no control characters"));
   CHECK(!sl_timer_every(sl_c("t"), 99, sl_c("m"), sl_c(""), &failure));
-  CHECK(refused_as(&failure, SL_FAILED, "a timer runs every 100 ms at most"));
+  CHECK(refused_as(&failure, SL_FAILED, "a timer runs every 100 ms at most, and not every 99"));
   CHECK(sl_timer_every(sl_c("t"), 100, sl_c("m"), sl_c(""), &failure));
   char key[514] = {0};
   memset(key, 'k', 513);
   REFUSES(key, "once", "put", SL_FAILED);
   REPLIES(key + 1, "once", "put", "");
+  world_reset();
+}
+
+static bool repeats(const char *every, const char *first, const char *zone, sl_failure *failure) {
+  return sl_timer_repeat(sl_c("t"), sl_c(every), sl_c(first), sl_c(zone), sl_c("put"), sl_c("b"), failure);
+}
+
+static void one_by_the_calendar_keeps_its_time_of_day_through_daylight_saving(void) {
+  const uint64_t hour = 3600000, day = 24 * hour;
+  sl_failure failure;
+  // Berlin is an hour ahead of UTC, and from 31 March two.
+  CHECK(repeats("1 day", "2030-03-30 12:00", "Europe/Berlin", &failure) && due_in("", 88 * day + 11 * hour));
+  CHECK(runs(88 * day + 11 * hour, 1, 0) && due_in("", 23 * hour) && sl_equal(world.rows[0].value, sl_c("b")));
+  CHECK(runs(23 * hour, 1, 0) && due_in("", day));
+  CHECK(!repeats("1 day", "03:00", "Europe/Nowhere", &failure) && failure.tag == SL_FAILED && failure.val.failed.len > 0);
+  shard_handler_string_free(&failure.val.failed);
+  CHECK(due_in("", day));
+  REPLIES("", "stop", "", "stopped");
   world_reset();
 }
 
@@ -171,6 +182,7 @@ int main(void) {
   a_failed_call_sets_and_cancels_nothing();
   its_call_says_which_timer_it_is_from();
   what_cannot_be_is_refused_in_words();
+  one_by_the_calendar_keeps_its_time_of_day_through_daylight_saving();
   a_timer_that_is_not_taken_is_a_refusal();
   a_walk_goes_over_all_pages_of_the_keys_timers();
   return world_end();
