@@ -27,6 +27,18 @@ func Every(pause time.Duration) Due {
 
 func milliseconds(duration time.Duration) uint64 { return uint64(max(duration.Milliseconds(), 0)) }
 
+// Dates is when a timer runs that goes by the calendar: each night at three in Berlin, on the first of each month.
+type Dates struct {
+	// The time between two runs, such as "1 day", "2 weeks", "3 months", "90 minutes" or "P1D". Days and longer units keep the time
+	// of day in the zone, through daylight saving. A month that is too short has its last day.
+	Every string
+	// The first date as the zone's clocks show it: "2031-03-01 03:00", "2031-03-01", or "03:00" for today's. Dates that are past are
+	// left out.
+	First string
+	// A name from the IANA database, such as "Europe/Berlin" or "UTC".
+	Zone string
+}
+
 // Timer is a timer as it is set.
 type Timer struct {
 	Name string
@@ -44,6 +56,11 @@ type Timer struct {
 // For a component of wasi:http the method is a path, which gets a POST.
 func SetTimer(name string, due Due, method string, body []byte) error {
 	return host.SetTimer(name, due, method, body)
+}
+
+// RepeatTimer is [SetTimer] for a timer that goes by the calendar.
+func RepeatTimer(name string, dates Dates, method string, body []byte) error {
+	return host.RepeatTimer(name, host.Dates(dates), method, body)
 }
 
 // CancelTimer removes a timer of the call's key; false where there is none of this name.

@@ -87,6 +87,15 @@ class Due:
     value: int
 
 
+@dataclass
+class Dates:
+    """As the bindings have it."""
+
+    every: str
+    first: str
+    zone: str
+
+
 FAILURES = {
     name: type(f"Failure_{name}", (Case,), {"wit": wit})
     for name, wit in [("Invalid", "invalid"), ("NotFound", "not-found"), ("Conflict", "conflict"), ("Failed", "failed")]
@@ -131,7 +140,13 @@ class Host:
             raise Err(case(declined.words) if case else QUOTA_EXCEEDED()) from None
 
     def _set_timer(self, name: str, due: Due, method: str, body: bytes) -> None:
-        self._change("set-timer", name, type(due).__name__.lower(), due.value, method, _bytes(body))
+        self._write_timer("set-timer", name, type(due).__name__.lower(), due.value, method, _bytes(body))
+
+    def _repeat_timer(self, name: str, dates: Dates, method: str, body: bytes) -> None:
+        self._write_timer("repeat-timer", name, dates.every, dates.first, dates.zone, method, _bytes(body))
+
+    def _write_timer(self, word: str, name: str, *values: Value) -> None:
+        self._change(word, name, *values)
         if self._under_way:
             self._callers[self._under_way[0], name] = self._under_way[1]
 
@@ -190,6 +205,11 @@ def install(world: Host) -> None:
         TimerError_QuotaExceeded=QUOTA_EXCEEDED,
         TimerError_Closed=CLOSED,
     )
+    calendar = _module(
+        "wit_world.imports.calendar",
+        Dates=Dates,
+        repeat=lambda name, dates, method, body: world._repeat_timer(name, dates, method, body),
+    )
     messages = _module(
         "wit_world.imports.messages",
         send=lambda workload, key, method, body: world._send(workload, key, method, body),
@@ -210,6 +230,7 @@ def install(world: Host) -> None:
         "wit_world.imports",
         shardloom_shard_store=store,
         timers=timing,
+        calendar=calendar,
         messages=messages,
         expiry=expiry,
         shard_info=info,

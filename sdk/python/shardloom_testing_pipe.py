@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import atexit
 import os
+import select
 import subprocess
 from pathlib import Path
 
 SDK = Path(__file__).resolve().parent
+#: Seconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
+ANSWER_WAIT_MAX = 60.0
+#: Bytes that are read at once: what a pipe holds.
+READ_BYTES = 1 << 16
+SILENT = "`shardloom world` does not answer: see that SHARDLOOM_BIN, or else the PATH, names a shardloom of this SDK's version"
 
 Value = bytes | str | int | None
 
@@ -34,20 +40,19 @@ class Pipe:
                 "Put shardloom on the PATH, or say where it is in SHARDLOOM_BIN"
             ) from None
         atexit.register(self._close)
+        assert self._process.stdin and self._process.stdout
+        self._asked, self._answers = self._process.stdin.fileno(), self._process.stdout.fileno()
+        # A long line waits for room, and that has the deadline, too.
+        os.set_blocking(self._asked, False)
+        self._is_silent = False
 
     def ask(self, word: str, *values: Value) -> list[bytes | None]:
         """Sends a line, and gives the values of the answer."""
-        asked, answers = self._process.stdin, self._process.stdout
-        assert asked and answers
-        try:
-            asked.write(" ".join([word, *map(_hex, values)]).encode() + b"\n")
-            asked.flush()
-        except BrokenPipeError:
-            pass  # No answer comes then.
-        line = answers.readline().decode()
-        if not line:
-            raise RuntimeError(f"`{self._program} world` has ended: it has said why on standard error")
-        case, *words = line.removesuffix("\n").split(" ")
+        # A late answer would be taken for that of this line.
+        if self._is_silent:
+            raise RuntimeError(SILENT)
+        self._write(" ".join([word, *map(_hex, values)]).encode() + b"\n")
+        case, *words = self._read().split(" ")
         said = [None if word == "-" else bytes.fromhex(word) for word in words]
         if case == "ok":
             return said
@@ -57,6 +62,31 @@ class Pipe:
         """The same for an answer that has so many values for each of its rows."""
         said = self.ask(word, *values)
         return [said[start : start + width] for start in range(0, len(said), width)]
+
+    def _write(self, line: bytes) -> None:
+        rest = memoryview(line)
+        while rest:
+            try:
+                rest = rest[os.write(self._asked, rest) :]
+            except BlockingIOError:
+                self._wait([], [self._asked])
+            except BrokenPipeError:
+                return  # No answer comes then.
+
+    def _read(self) -> str:
+        line = bytearray()
+        while not line.endswith(b"\n"):
+            self._wait([self._answers], [])
+            piece = os.read(self._answers, READ_BYTES)
+            if not piece:
+                raise RuntimeError(f"`{self._program} world` has ended: it has said why on standard error")
+            line += piece
+        return line[:-1].decode()
+
+    def _wait(self, readable: list[int], writable: list[int]) -> None:
+        if not any(select.select(readable, writable, [], ANSWER_WAIT_MAX)):
+            self._is_silent = True
+            raise RuntimeError(SILENT)
 
     def _close(self) -> None:
         self._process.kill()

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from componentize_py_types import Err
+from wit_world.imports import calendar
 from wit_world.imports import timers as host
 
 from shardloom_text import bytes_of
@@ -59,6 +60,22 @@ class Timers:
         due = _due(after, at, every)
         try:
             host.set(name, due, method, bytes_of(body))
+        except Err as refused:
+            raise self._refusal(refused) from None
+
+    def repeat(self, name: str, method: str, *, every: str, first: str, zone: str, body: str | bytes = b"") -> None:
+        """Sets a timer that goes by the calendar, in place of the one that the key may have under this name.
+
+        `every` is the time between two runs, such as "1 day", "2 weeks", "3 months", "90 minutes" or "P1D". Days and longer units keep
+        the time of day in the zone, through daylight saving. A month that is too short has its last day.
+
+        `first` is the first date as the zone's clocks show it: "2031-03-01 03:00", "2031-03-01", or "03:00" for today's. Dates that are
+        past are left out. `zone` is a name from the IANA database, such as "Europe/Berlin" or "UTC".
+        """
+        if not all(isinstance(part, str) for part in [every, first, zone]):
+            raise TypeError('the dates of a timer are three texts, such as every="1 day", first="03:00", zone="Europe/Berlin"')
+        try:
+            calendar.repeat(name, calendar.Dates(every=every, first=first, zone=zone), method, bytes_of(body))
         except Err as refused:
             raise self._refusal(refused) from None
 

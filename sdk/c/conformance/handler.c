@@ -127,6 +127,12 @@ static bool later(sl_request *request, sl_reply *reply, sl_failure *failure) {
          sl_reply_empty(reply);
 }
 
+static bool repeat(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  return is_text(request, failure) &&
+         sl_timer_repeat(sl_c("later"), sl_c("1 second"), sl_c("00:00"), request->body, sl_c("put"), sl_c("fired"), failure) &&
+         sl_reply_empty(reply);
+}
+
 static bool timers(sl_request *request, sl_reply *reply, sl_failure *failure) {
   (void)request;
   (void)failure;
@@ -193,9 +199,9 @@ static const struct {
 } methods[] = {
     {"echo", echo},       {"put", put},         {"get", get},         {"delete", delete}, {"scan", scan},
     {"rollback", rollback}, {"invalid", invalid}, {"not-found", not_found}, {"conflict", conflict}, {"failed", failed},
-    {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"timers", timers},
-    {"cancel", cancel},   {"send", send},       {"log", log_body},    {"trap", trap},     {"spin", spin},
-    {"alloc", alloc},
+    {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
+    {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
+    {"spin", spin},       {"alloc", alloc},
 };
 
 static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *failure) {
@@ -204,7 +210,7 @@ static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *f
   }
   return sl_no_method(failure, request->method,
                       "echo, put, get, delete, scan, rollback, invalid, not-found, conflict, failed, large, place, config, "
-                      "later, timers, cancel, send, log, trap, spin, alloc");
+                      "later, repeat, timers, cancel, send, log, trap, spin, alloc");
 }
 
 SL_SERVE(answer_by_method)

@@ -130,6 +130,14 @@ static void later(call *call) {
   free(put.ptr);
 }
 
+static void repeat(call *call) {
+  if (!is_text(call)) return;
+  sl_buffer put = path_of_put(call->key);
+  sl_bytes zone = call->request->body;
+  sl_timer_repeat(sl_c("later"), sl_c("1 second"), sl_c("00:00"), zone, sl_view_buffer(&put), sl_c("fired"), call->response);
+  free(put.ptr);
+}
+
 static void timers(call *call) {
   sl_buffer json = {0};
   sl_append_c(&json, "[");
@@ -186,9 +194,9 @@ static const struct {
 } methods[] = {
     {"echo", echo},       {"put", put},         {"get", get},         {"delete", delete}, {"scan", scan},
     {"rollback", rollback}, {"invalid", invalid}, {"not-found", not_found}, {"conflict", conflict}, {"failed", failed},
-    {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"timers", timers},
-    {"cancel", cancel},   {"send", send},       {"log", log_body},    {"trap", trap},     {"spin", spin},
-    {"alloc", alloc},
+    {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
+    {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
+    {"spin", spin},       {"alloc", alloc},
 };
 
 static void answer_by_method(call *call, sl_bytes method) {

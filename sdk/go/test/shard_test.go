@@ -78,6 +78,31 @@ func TestRowsAreReadInOrderByTheirPrefix(t *testing.T) {
 	}), "ada", "", "")
 }
 
+func TestANightlyTimerKeepsItsHourThroughDaylightSaving(t *testing.T) {
+	world.Reset()
+	var runs []string
+	answer := shard.Methods{
+		"start": func(request *shard.Request) (shard.Reply, error) {
+			dates := shardloom.Dates{Every: "1 day", First: "2030-03-30 03:00", Zone: string(request.Body)}
+			return shard.Reply{}, shardloom.RepeatTimer("nightly", dates, "report", []byte("due"))
+		},
+		"report": func(request *shard.Request) (shard.Reply, error) {
+			runs = append(runs, string(request.Body)+shardloom.Now().UTC().Format(" 01-02 15:04"))
+			return shard.Reply{}, nil
+		},
+	}.Answer
+	if _, err := world.Call(answer, "key", "start", "Europe/Nowhere"); err == nil || !strings.Contains(err.Error(), "Europe/Nowhere") {
+		t.Errorf("of an unknown zone the caller hears %v", err)
+	}
+	if _, err := world.Call(answer, "key", "start", "Europe/Berlin"); err != nil {
+		t.Fatal(err)
+	}
+	world.Advance(90 * 24 * time.Hour)
+	if !slices.Equal(runs, []string{"due 03-30 02:00", "due 03-31 01:00"}) {
+		t.Errorf("it ran at %q", runs)
+	}
+}
+
 func TestTimersFireByTheClockOfTheTestAndValuesExpire(t *testing.T) {
 	world.Reset()
 	answer := shard.Methods{

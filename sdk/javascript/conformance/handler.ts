@@ -55,6 +55,7 @@ export const handler = methods({
     return text(value);
   },
   later: (request) => timers.set("later", { after: decimal(request) }, "put", "fired"),
+  repeat: (request) => timers.repeat("later", { every: "1 second", first: "00:00", zone: request.text() }, "put", "fired"),
   timers: () => json(timers.all().map((timer) => timer.name)),
   cancel: () => text(String(timers.cancel("later"))),
   send: ({ key, body }) => messages.send(`${key}-sent`, "put", body),

@@ -48,6 +48,11 @@ const methods: Record<string, (request: Request, key: string) => Response | stri
     timers.set("later", { after: decimal(request) }, `/${encodeURIComponent(key)}/put`, "fired");
     return "";
   },
+  repeat: (request, key) => {
+    const dates = { every: "1 second", first: "00:00", zone: request.text() };
+    timers.repeat("later", dates, `/${encodeURIComponent(key)}/put`, "fired");
+    return "";
+  },
   timers: () => Response.json(timers.all().map((timer) => timer.name)),
   cancel: () => String(timers.cancel("later")),
   send: ({ body }, key) => {

@@ -9,6 +9,19 @@ export type Due =
   /** Again and again, with so much time in between: at least 100. If dates were missed, it runs once for all of them. */
   | { every: number; after?: never; at?: never };
 
+/** When a timer runs that goes by the calendar: each night at three in Berlin, on the first of each month. */
+export interface Dates {
+  /**
+   * The time between two runs, such as `1 day`, `2 weeks`, `3 months`, `90 minutes` or `P1D`. Days and longer units keep the time of day in
+   * the zone, through daylight saving. A month that is too short has its last day.
+   */
+  every: string;
+  /** The first date as the zone's clocks show it: `2031-03-01 03:00`, `2031-03-01`, or `03:00` for today's. Dates that are past are left out. */
+  first: string;
+  /** A name from the IANA database, such as `Europe/Berlin` or `UTC`. */
+  zone: string;
+}
+
 /** A timer as it is set. Times are in milliseconds. */
 export interface Timer {
   readonly name: string;
@@ -32,6 +45,9 @@ export interface Timer {
  * call: as Invalid what is too large, as Failed anything else. A component of wasi:http answers either with status 500 and the words.
  */
 export function set(name: string, due: Due, method: string, body?: string | Uint8Array): void;
+
+/** As `set`, for a timer that goes by the calendar. Dates that cannot be read and an unknown zone are thrown as Failed. */
+export function repeat(name: string, dates: Dates, method: string, body?: string | Uint8Array): void;
 
 /** Removes a timer; false where there is none of this name. */
 export function cancel(name: string): boolean;

@@ -1,5 +1,6 @@
 // Calls that the workload makes to itself, later. They are apart, as messages are: a component that uses neither imports neither interface.
 
+import * as calendar from "shardloom:shard/calendar@0.1.0";
 import * as host from "shardloom:shard/timers@0.1.0";
 
 import { bytesOf } from "./bytes.js";
@@ -12,6 +13,14 @@ const PAGE_TIMERS = 1000;
 export function set(name, due, method, body = "") {
   const when = dueOf(due);
   written(() => host.set(name, when, method, bytesOf(body)));
+}
+
+/** The same for one that goes by the calendar. */
+export function repeat(name, { every, first, zone }, method, body = "") {
+  if (![every, first, zone].every((part) => typeof part === "string")) {
+    throw new TypeError('the dates of a timer are three texts, such as { every: "1 day", first: "03:00", zone: "Europe/Berlin" }');
+  }
+  written(() => calendar.repeat(name, { every, first, zone }, method, bytesOf(body)));
 }
 
 /** Removes a timer; false where there is none of this name. */

@@ -46,6 +46,18 @@ declare module "shardloom:shard/timers@0.1.0" {
   export function list(after: string | null, limit: number): Timer[];
 }
 
+/** Timers that go by the calendar of a time zone. `timers` lists and cancels them. */
+declare module "shardloom:shard/calendar@0.1.0" {
+  export interface Dates {
+    every: string;
+    first: string;
+    zone: string;
+  }
+
+  /** Sets a timer, in place of the one that the key may have under this name. Throws with a TimerError. */
+  export function repeat(name: string, dates: Dates, method: string, body: Uint8Array): void;
+}
+
 /** Calls that the workload has other keys carry out, and does not wait for. */
 declare module "shardloom:shard/messages@0.1.0" {
   /** The payload of what `send` throws where a message was not taken. */

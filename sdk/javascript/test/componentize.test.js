@@ -80,7 +80,7 @@ test("a component imports the interfaces of timers, messages and expiry only if 
         await put(join(project, "handler.js"), source);
         assert.equal(await build(project), "");
         const built = await readFile(join(project, "out.wasm"));
-        for (const name of ["timers", "messages", "expiry"]) {
+        for (const name of ["timers", "calendar", "messages", "expiry"]) {
           assert.equal(built.includes(`shardloom:shard/${name}@0.1.0`), name === expected, `${name}: ${source}`);
         }
       }

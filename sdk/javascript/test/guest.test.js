@@ -162,6 +162,19 @@ test("a timer calls its method once when it is due", async () => {
   assert.equal(world.now(), begun + 610_000);
 });
 
+test("a nightly timer keeps its hour through daylight saving", async () => {
+  const dates = { every: "1 day", first: "2030-03-30 03:00" };
+  const handler = methods({
+    start: (request) => timers.repeat("nightly", { ...dates, zone: request.text() }, "report", "due"),
+    report: (request) => `${request.text()} ${new Date().toISOString()}`,
+  });
+  assert.throws(() => world.call(serve(() => timers.repeat("nightly", dates, "report")), "key"), TypeError);
+  assert.throws(() => world.call(handler, "key", "start", "Europe/Nowhere"), { tag: "failed", val: /Europe\/Nowhere/ });
+  world.call(handler, "key", "start", "Europe/Berlin");
+  const ended = await world.advance(Date.parse("2030-04-01T00:00Z") - world.now());
+  assert.deepEqual(ended.map(({ text }) => text), ["due 2030-03-30T02:00:00.000Z", "due 2030-03-31T01:00:00.000Z"]);
+});
+
 test("a timer's date is a number of milliseconds or a Date", () => {
   const now = world.now();
   for (const [due, dueAt, every] of [

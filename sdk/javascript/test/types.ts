@@ -30,6 +30,7 @@ export const counted: number = bucket("visits").increment("key");
 export const answered: Promise<number> = world.request(web, "GET", "/").then((response) => response.status);
 
 timers.set("name", { at: new Date() }, "method", new Uint8Array());
+timers.repeat("name", { every: "1 day", first: "03:00", zone: "UTC" }, "method");
 export const dates: (number | undefined)[] = timers.all().map((timer) => timer.dueAt);
 export const fired: Promise<number> = world.advance(1).then((ended) => ended.length);
 
@@ -52,6 +53,8 @@ messages.send("key");
 timers.set("name", { after: 1, every: 100 }, "method");
 // @ts-expect-error Only a time can be a Date.
 timers.set("name", { after: new Date() }, "method");
+// @ts-expect-error Dates have a zone.
+timers.repeat("name", { every: "1 day", first: "03:00" }, "method");
 // @ts-expect-error A key of a bucket is text.
 bucket("visits").get(new Uint8Array());
 // @ts-expect-error A response is no plain object.

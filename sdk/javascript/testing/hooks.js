@@ -3,6 +3,7 @@
 const NAMES = {
   "shardloom:shard/store@0.1.0": ["store", ["get", "set", "delete", "scan"]],
   "shardloom:shard/timers@0.1.0": ["timing", ["set", "cancel", "list"]],
+  "shardloom:shard/calendar@0.1.0": ["timing", ["repeat"]],
   "shardloom:shard/messages@0.1.0": ["posting", ["send"]],
   "shardloom:shard/expiry@0.1.0": ["expiring", ["set"]],
   "shardloom:shard/shard-info@0.1.0": ["info", ["current"]],

@@ -27,10 +27,8 @@ class World {
       scan: (start, end, limit) => rows(2, "scan", start, end, limit),
     };
     this.timing = {
-      set: (name, { tag, val }, method, body) => {
-        this.write("set-timer", name, tag, BigInt(val), method, body);
-        this.callers.set(`${this.underWay.key}\0timer ${name}`, this.underWay.fire);
-      },
+      set: (name, { tag, val }, method, body) => this.writeTimer("set-timer", name, tag, BigInt(val), method, body),
+      repeat: (name, { every, first, zone }, method, body) => this.writeTimer("repeat-timer", name, every, first, zone, method, body),
       cancel: (name) => text(change("cancel-timer", name)[0]) === "true",
       list: (after, limit) => timers(null, after, limit, null),
     };
@@ -221,6 +219,12 @@ class World {
   write(word, ...values) {
     if (this.full) throw failing({ tag: "quota-exceeded" });
     return change(word, ...values);
+  }
+
+  /** Sets a timer, whose calls go to the handler that runs. */
+  writeTimer(word, name, ...values) {
+    this.write(word, name, ...values);
+    this.callers.set(`${this.underWay.key}\0timer ${name}`, this.underWay.fire);
   }
 
   checkGrant(workload) {

@@ -79,6 +79,10 @@ def later(request: Request) -> None:
     timers.set("later", "put", after=timedelta(milliseconds=decimal(request)), body="fired")
 
 
+def repeat(request: Request) -> None:
+    timers.repeat("later", "put", every="1 second", first="00:00", zone=request.text(), body="fired")
+
+
 def tell_timers(_: Request) -> Reply:
     return json_reply([timer.name for timer in timers.all()])
 
@@ -134,6 +138,7 @@ Handler = methods(
         "place": tell_place,
         "config": tell_config,
         "later": later,
+        "repeat": repeat,
         "timers": tell_timers,
         "cancel": cancel,
         "send": send,

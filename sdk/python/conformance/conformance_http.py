@@ -72,6 +72,12 @@ def later(request: Request, key: str) -> str:
     return ""
 
 
+def repeat(request: Request, key: str) -> str:
+    path = f"/{quote(key, safe='')}/put"
+    timers.repeat("later", path, every="1 second", first="00:00", zone=request.text(), body="fired")
+    return ""
+
+
 def tell_timers(_request: Request, _key: str) -> Response:
     return json_response([timer.name for timer in timers.all()])
 
@@ -129,6 +135,7 @@ METHODS = {
     "place": tell_place,
     "config": tell_config,
     "later": later,
+    "repeat": repeat,
     "timers": tell_timers,
     "cancel": cancel,
     "send": send,

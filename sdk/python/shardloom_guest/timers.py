@@ -15,9 +15,10 @@ from shardloom_timers import Timer, Timers
 
 from .failure import Failed, Invalid
 
-__all__ = ["Timer", "all", "cancel", "set"]
+__all__ = ["Timer", "all", "cancel", "repeat", "set"]
 
 _timers = Timers(invalid=Invalid, failed=Failed)
 set = _timers.set
+repeat = _timers.repeat
 cancel = _timers.cancel
 all = _timers.all

@@ -17,9 +17,10 @@ from shardloom_timers import Timer, Timers
 
 from .error import HttpError
 
-__all__ = ["Timer", "all", "cancel", "set"]
+__all__ = ["Timer", "all", "cancel", "repeat", "set"]
 
 _timers = Timers(invalid=partial(HttpError, 500), failed=partial(HttpError, 500))
 set = _timers.set
+repeat = _timers.repeat
 cancel = _timers.cancel
 all = _timers.all

@@ -1,12 +1,16 @@
 """The helper, on `shardloom world`."""
 
 import json
+import os
+import tempfile
 import time
 import unittest
 from datetime import date, datetime, timedelta, timezone
+from pathlib import Path
 from unittest import mock
 
 from shardloom_testing import Level, Refused, world
+from shardloom_testing_pipe import Pipe
 
 import shardloom_guest
 import shardloom_messages
@@ -32,6 +36,19 @@ from shardloom_guest import (
 class Case(unittest.TestCase):
     def setUp(self) -> None:
         world.reset()
+
+
+class Piping(unittest.TestCase):
+    def test_a_world_that_hangs_is_given_up_on(self) -> None:
+        with tempfile.TemporaryDirectory() as place, mock.patch("shardloom_testing_pipe.ANSWER_WAIT_MAX", 0.02):
+            program = Path(place, "hangs")
+            program.write_text("#!/bin/sh\nexec sleep 600\n")
+            program.chmod(0o755)
+            for value in [b"", bytes(1 << 20)]:
+                with mock.patch.dict(os.environ, SHARDLOOM_BIN=str(program)):
+                    pipe = Pipe()
+                with self.assertRaisesRegex(RuntimeError, "does not answer: see that SHARDLOOM_BIN"):
+                    pipe.ask("set", None, b"key", value)
 
 
 class Serving(Case):
@@ -182,6 +199,22 @@ class Timers(Case):
         self.assertEqual((ended.body, state.get("12A")), (b"timer release: over", None))
         self.assertEqual((world.timers("12A"), world.advance(10_000)), ([], []))
         self.assertEqual(world.now(), begun + 10_600)
+
+    def test_a_nightly_timer_keeps_its_hour_through_daylight_saving(self) -> None:
+        def start(request: Request) -> None:
+            timers.repeat("nightly", "report", every="1 day", first="2030-03-30 03:00", zone=request.text(), body="due")
+
+        def report(request: Request) -> str:
+            return f"{request.text()} {datetime.fromtimestamp(time.time(), timezone.utc):%m-%d %H:%M}"
+
+        handler = methods({"start": start, "report": report})
+        with self.assertRaisesRegex(TypeError, "three texts"):
+            timers.repeat("nightly", "report", every=timedelta(days=1), first="03:00", zone="UTC")
+        with self.assertRaisesRegex(Refused, "failed: .*Europe/Nowhere"):
+            world.call(handler, "key", "start", "Europe/Nowhere")
+        world.call(handler, "key", "start", "Europe/Berlin")
+        ended = world.advance(90 * 24 * 3600)
+        self.assertEqual([one.body for one in ended], [b"due 03-30 02:00", b"due 03-31 01:00"])
 
     def test_dates_are_numbers_of_seconds_timedeltas_or_aware_datetimes(self) -> None:
         now = world.now()

@@ -79,6 +79,17 @@ pub(crate) trait Host {
     /// Sets a timer of the call's key, or refuses to and leaves all as it was.
     fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError>;
 
+    /// The same for one that goes by the calendar. A component has all methods of this trait, used or not: so there this one
+    /// is a function of `imports`, and only a handler that calls it needs a node that has `calendar`.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn repeat_timer(
+        &self,
+        name: &str,
+        dates: crate::Dates<'_>,
+        method: &str,
+        body: &[u8],
+    ) -> Result<(), StateError>;
+
     /// Removes a timer of the call's key; false where there is none.
     fn cancel_timer(&self, name: &str) -> Result<bool, StateError>;
 

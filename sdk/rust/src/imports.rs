@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
 use crate::state_error::StateError;
-use crate::{Call, Due, Failure, Handler, State, Timer};
+use crate::{Call, Dates, Due, Failure, Handler, State, Timer};
 
 /// What wit-bindgen makes of `wit/`.
 #[allow(missing_docs, unsafe_code, unreachable_pub, clippy::all)]
@@ -22,7 +22,7 @@ pub mod bindings {
 }
 
 use bindings::exports::shardloom::shard::handler;
-use bindings::shardloom::shard::{expiry, messages, shard_info, store, timers};
+use bindings::shardloom::shard::{calendar, expiry, messages, shard_info, store, timers};
 use bindings::wasi::{config, logging::logging};
 
 /// Answers one request by a handler.
@@ -134,6 +134,18 @@ impl Host for Imports {
         };
         logging::log(level, context, message);
     }
+}
+
+/// Sets a timer that goes by the calendar, or refuses to and leaves all as it was.
+pub(crate) fn repeat_timer(
+    name: &str,
+    dates: Dates<'_>,
+    method: &str,
+    body: &[u8],
+) -> Result<(), StateError> {
+    let Dates { every, first, zone } = dates;
+    let dates = calendar::Dates { every: every.into(), first: first.into(), zone: zone.into() };
+    calendar::repeat(name, &dates, method, body).map_err(no_timer)
 }
 
 fn milliseconds(time: Duration) -> u64 {

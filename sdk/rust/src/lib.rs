@@ -59,7 +59,7 @@ pub use reply::Reply;
 pub use sender::Sender;
 pub use state::{Rows, State};
 pub use state_error::StateError;
-pub use timer::{Due, Timer};
+pub use timer::{Dates, Due, Timer};
 pub use timers::Timers;
 
 /// What [`handler!`] takes: a function that answers calls.

@@ -13,6 +13,19 @@ pub enum Due {
     Every(Duration),
 }
 
+/// When a timer runs that goes by the calendar: each night at three in Berlin, on the first of each month.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Dates<'a> {
+    /// The time between two runs, such as `1 day`, `2 weeks`, `3 months`, `90 minutes` or `P1D`. Days and longer units keep
+    /// the time of day in the zone, through daylight saving. A month that is too short has its last day.
+    pub every: &'a str,
+    /// The first date as the zone's clocks show it: `2031-03-01 03:00`, `2031-03-01`, or `03:00` for today's. Dates that are
+    /// past are left out.
+    pub first: &'a str,
+    /// A name from the IANA database, such as `Europe/Berlin` or `UTC`.
+    pub zone: &'a str,
+}
+
 /// A timer as it is set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

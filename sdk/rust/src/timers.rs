@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use crate::host::Host;
 use crate::state_error::StateError;
-use crate::timer::{Due, Timer};
+use crate::timer::{Dates, Due, Timer};
 
 /// Timers that one page is asked for: as many as a host gives.
 const PAGE_TIMERS: u32 = 1_000;
@@ -63,6 +63,23 @@ impl<'a> Timers<'a> {
         self.host.set_timer(name, due, method, body.as_ref())
     }
 
+    /// Sets a timer that goes by the calendar, in place of the one that the key may have under this name.
+    ///
+    /// # Errors
+    /// As [`Timers::set`]; dates that cannot be read and an unknown zone are [`StateError::Invalid`].
+    pub fn repeat(
+        &mut self,
+        name: &str,
+        dates: Dates<'_>,
+        method: &str,
+        body: impl AsRef<[u8]>,
+    ) -> Result<(), StateError> {
+        #[cfg(target_arch = "wasm32")]
+        return crate::imports::repeat_timer(name, dates, method, body.as_ref());
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.repeat_timer(name, dates, method, body.as_ref())
+    }
+
     /// Removes a timer; false where there is none of this name.
     ///
     /// # Errors
@@ -81,5 +98,37 @@ impl<'a> Timers<'a> {
             }
             all.extend(page);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::testing::Shard;
+    use crate::{Call, Dates, Failure, Reply, State};
+
+    fn nightly(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+        if call.method() == "start" {
+            let dates = Dates { every: "1 day", first: "2030-03-30 03:00", zone: call.text()? };
+            state.timers().repeat("nightly", dates, "report", "due")?;
+        }
+        Ok(Reply::bytes(call.body().to_vec()))
+    }
+
+    #[test]
+    fn a_nightly_timer_keeps_its_hour_through_daylight_saving() {
+        let mut shard = Shard::new(nightly);
+        let refused = shard.call("k", "start", "Europe/Nowhere").expect_err("there is no such zone");
+        assert!(refused.text().contains("Europe/Nowhere"), "{refused}");
+        shard.call("k", "start", "Europe/Berlin").expect("it is set");
+        // 2030-03-30 02:00 UTC. The night after it is an hour short.
+        let first = 1_901_066_400_000;
+        assert_eq!(shard.timers("k")[0].due_at, Some(first));
+        assert_eq!(
+            shard.advance(Duration::from_millis(first - shard.now())),
+            [Ok(Reply::bytes(b"due".to_vec()))]
+        );
+        assert_eq!(shard.timers("k")[0].due_at, Some(first + 23 * 3_600_000));
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Case {
 const FIRES_WITHIN: Duration = Duration::from_secs(30);
 
 /// All of them, in the order in which they are run.
-pub(super) const CASES: [Case; 19] = [
+pub(super) const CASES: [Case; 20] = [
     Case { name: "echo", check: echo },
     Case { name: "state", check: state },
     Case { name: "unicode keys", check: unicode_keys },
@@ -44,6 +44,7 @@ pub(super) const CASES: [Case; 19] = [
     Case { name: "place", check: place },
     Case { name: "config", check: config },
     Case { name: "timers", check: timers },
+    Case { name: "calendar", check: calendar },
     Case { name: "messages", check: messages },
     Case { name: "log", check: log },
     Case { name: "idempotency key", check: idempotency_key },
@@ -163,6 +164,25 @@ fn timers(talk: &Talk<'_>) -> Result<()> {
     }
     talk.says("a timer/ü", "timers", "", "[]")?;
     talk.says("a timer/ü", "delete", "", "")
+}
+
+fn calendar(talk: &Talk<'_>) -> Result<()> {
+    const KEY: &str = "a calendar/ü";
+    // Only the host's words are alike in all languages: the kind of the refusal is not.
+    let refused = talk.ask(KEY, "repeat", b"Europe/Nowhere")?;
+    let (status, words) = (refused.status, refused.text());
+    ensure!(status >= 400 && words.contains("Europe/Nowhere"), "an unknown zone got {status} {words:?}");
+    talk.says(KEY, "timers", "", "[]")?;
+    talk.says(KEY, "repeat", "Europe/Berlin", "")?;
+    let deadline = Instant::now() + FIRES_WITHIN;
+    while talk.ask(KEY, "get", b"")?.text() != "fired" {
+        ensure!(Instant::now() < deadline, "the timer did not fire");
+        thread::sleep(Duration::from_millis(20));
+    }
+    // It has run, and is still set.
+    talk.says(KEY, "timers", "", "[\"later\"]")?;
+    talk.says(KEY, "cancel", "", "true")?;
+    talk.says(KEY, "delete", "", "")
 }
 
 fn messages(talk: &Talk<'_>) -> Result<()> {

@@ -30,6 +30,7 @@ func init() {
 		"place":     place,
 		"config":    config,
 		"later":     later,
+		"repeat":    repeat,
 		"timers":    timers,
 		"cancel":    cancel,
 		"send":      send,
@@ -121,6 +122,15 @@ func later(request *shard.Request) (shard.Reply, error) {
 	}
 	due := shardloom.After(time.Duration(milliseconds) * time.Millisecond)
 	return shard.Reply{}, shardloom.SetTimer("later", due, "put", []byte("fired"))
+}
+
+func repeat(request *shard.Request) (shard.Reply, error) {
+	zone, err := text(request)
+	if err != nil {
+		return shard.Reply{}, err
+	}
+	dates := shardloom.Dates{Every: "1 second", First: "00:00", Zone: zone}
+	return shard.Reply{}, shardloom.RepeatTimer("later", dates, "put", []byte("fired"))
 }
 
 func timers(*shard.Request) (shard.Reply, error) {

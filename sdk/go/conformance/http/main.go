@@ -48,6 +48,7 @@ var methods = map[string]func(*call) error{
 	"place":     place,
 	"config":    config,
 	"later":     later,
+	"repeat":    repeat,
 	"timers":    timers,
 	"cancel":    cancel,
 	"send":      send,
@@ -225,6 +226,15 @@ func later(call *call) error {
 	}
 	due := shardloom.After(time.Duration(milliseconds) * time.Millisecond)
 	return shardloom.SetTimer("later", due, pathOfPut(call.key), []byte("fired"))
+}
+
+func repeat(call *call) error {
+	zone, err := call.text()
+	if err != nil {
+		return err
+	}
+	dates := shardloom.Dates{Every: "1 second", First: "00:00", Zone: zone}
+	return shardloom.RepeatTimer("later", dates, pathOfPut(call.key), []byte("fired"))
 }
 
 func timers(call *call) error {

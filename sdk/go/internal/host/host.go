@@ -43,6 +43,9 @@ const (
 	Every
 )
 
+// Dates is when a timer runs that goes by the calendar, as in `calendar.wit`.
+type Dates struct{ Every, First, Zone string }
+
 // Timer is one as it is set.
 type Timer struct {
 	Name string

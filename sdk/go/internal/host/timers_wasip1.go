@@ -11,6 +11,9 @@ func timersCancel(name string, answer *abi.Answer)
 //go:wasmimport shardloom:shard/timers@0.1.0 list
 func timersList(isAfter bool, after string, limit uint32, answer *abi.Answer)
 
+//go:wasmimport shardloom:shard/calendar@0.1.0 repeat
+func calendarRepeat(name, every, first, zone, method, body string, answer *abi.Answer)
+
 //go:wasmimport shardloom:shard/messages@0.1.0 send
 func messagesSend(isOther bool, workload, key, method, body string, answer *abi.Answer)
 
@@ -20,6 +23,15 @@ func SetTimer(name string, due Due, method string, body []byte) error {
 	defer abi.End()
 	var answer abi.Answer
 	timersSet(name, uint32(due.Kind), due.Milliseconds, method, abi.View(body), &answer)
+	return refused(answer.Record(), 2)
+}
+
+// RepeatTimer sets a timer of the call's key that goes by the calendar.
+func RepeatTimer(name string, dates Dates, method string, body []byte) error {
+	abi.Begin()
+	defer abi.End()
+	var answer abi.Answer
+	calendarRepeat(name, dates.Every, dates.First, dates.Zone, method, abi.View(body), &answer)
 	return refused(answer.Record(), 2)
 }
 

@@ -5,8 +5,8 @@ package host
 import (
 	"bufio"
 	"encoding/hex"
+	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,28 +14,70 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
+
+// answerWaitMax is how long an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
+const answerWaitMax = time.Minute
+
+const silent = "`shardloom world` does not answer: see that SHARDLOOM_BIN, or else the PATH, names a shardloom of this SDK's version"
 
 // pipe leads to `shardloom world`, which keeps the state of a test by the rules of a cluster.
 type pipe struct {
-	program string
-	asked   io.Writer
-	answers *bufio.Reader
+	program        string
+	asked, answers *os.File
+	lines          *bufio.Reader
+	// Whether an answer has not come in time: it would be taken for that of the next line.
+	isSilent bool
 }
 
 // opened is the one pipe of this process. The other process ends with this one.
-var opened = sync.OnceValue(func() pipe {
+var opened = sync.OnceValue(func() *pipe {
 	_, source, _, _ := runtime.Caller(0)
 	sdk := filepath.Join(source, "..", "..", "..")
-	command := exec.Command(program(sdk), "world", sdk)
-	command.Stderr = os.Stderr
-	asked, _ := command.StdinPipe()
-	answers, _ := command.StdoutPipe()
-	if err := command.Start(); err != nil {
+	pipe, err := start(exec.Command(program(sdk), "world", sdk))
+	if err != nil {
 		panic(fmt.Sprintf("tests run on `shardloom world`, which does not start: %v. Put shardloom on the PATH, or say where it is in SHARDLOOM_BIN", err))
 	}
-	return pipe{command.Path, asked, bufio.NewReader(answers)}
+	return pipe
 })
+
+// start makes the pipes itself: those of a command promise no deadlines.
+func start(command *exec.Cmd) (*pipe, error) {
+	input, asked, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer input.Close()
+	answers, output, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer output.Close()
+	command.Stdin, command.Stdout, command.Stderr = input, output, os.Stderr
+	return &pipe{program: command.Path, asked: asked, answers: answers, lines: bufio.NewReader(answers)}, command.Start()
+}
+
+// exchange gives the line that answers this one.
+func (pipe *pipe) exchange(line []byte) string {
+	if pipe.isSilent {
+		panic(silent)
+	}
+	// Where a system has no deadlines for pipes, the wait has none.
+	deadline := time.Now().Add(answerWaitMax)
+	_, _ = pipe.asked.SetWriteDeadline(deadline), pipe.answers.SetReadDeadline(deadline)
+	// Where this fails, no answer comes.
+	_, _ = pipe.asked.Write(append(line, '\n'))
+	answer, err := pipe.lines.ReadString('\n')
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		pipe.isSilent = true
+		panic(silent)
+	}
+	if err != nil {
+		panic(fmt.Sprintf("`%s world` has ended: it has said why on standard error", pipe.program))
+	}
+	return strings.TrimSuffix(answer, "\n")
+}
 
 // program is the one that is named, or the one that has made the project, or the one on the path.
 func program(sdk string) string {
@@ -63,14 +105,7 @@ func try(word string, values ...any) ([][]byte, error) {
 			line = hex.AppendEncode(line, fmt.Append(nil, value))
 		}
 	}
-	pipe := opened()
-	// Where this fails, no answer comes.
-	_, _ = pipe.asked.Write(append(line, '\n'))
-	answer, err := pipe.answers.ReadString('\n')
-	if err != nil {
-		panic(fmt.Sprintf("`%s world` has ended: it has said why on standard error", pipe.program))
-	}
-	words := strings.Split(strings.TrimSuffix(answer, "\n"), " ")
+	words := strings.Split(opened().exchange(line), " ")
 	said := make([][]byte, len(words)-1)
 	for at, word := range words[1:] {
 		if word != "-" {

@@ -97,7 +97,17 @@ func BucketIncrement(bucket, key string, delta int64) (int64, error) {
 // SetTimer sets a timer of the call's key.
 func SetTimer(name string, due Due, method string, body []byte) error {
 	kind := [...]string{After: "after", At: "at", Every: "every"}[due.Kind]
-	_, err := write("set-timer", name, kind, due.Milliseconds, method, body)
+	return writeTimer("set-timer", name, kind, due.Milliseconds, method, body)
+}
+
+// RepeatTimer sets a timer of the call's key that goes by the calendar.
+func RepeatTimer(name string, dates Dates, method string, body []byte) error {
+	return writeTimer("repeat-timer", name, dates.Every, dates.First, dates.Zone, method, body)
+}
+
+// writeTimer sets a timer, whose calls go to the handler that runs.
+func writeTimer(word, name string, values ...any) error {
+	_, err := write(word, append([]any{name}, values...)...)
 	if world := Current(); err == nil {
 		world.callers[[2]string{world.key, "timer " + name}] = world.call
 	}

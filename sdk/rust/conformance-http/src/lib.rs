@@ -6,6 +6,7 @@ use std::hint::black_box;
 use std::sync::Once;
 
 use serde_json::json;
+use shardloom::shard::calendar::{self, Dates};
 use shardloom::shard::timers::{self, Due};
 use shardloom::shard::{messages, shard_info};
 use wasi::config::store as settings;
@@ -22,6 +23,7 @@ wit_bindgen::generate!({
             import wasi:logging/logging@0.1.0-draft;
             import shardloom:shard/shard-info@0.1.0;
             import shardloom:shard/timers@0.1.0;
+            import shardloom:shard/calendar@0.1.0;
             import shardloom:shard/messages@0.1.0;
         }
     ",
@@ -125,6 +127,12 @@ fn call(method: &str, asked: Asked) -> Result<Answer, Answer> {
         "later" => {
             let due = Due::After(asked.decimal()? as u64);
             timers::set("later", due, &format!("/{}/put", asked.segment), b"fired").map_err(no_timer)?;
+            Ok(bytes(Vec::new()))
+        }
+        "repeat" => {
+            let dates = Dates { every: "1 second".into(), first: "00:00".into(), zone: asked.text()?.into() };
+            calendar::repeat("later", &dates, &format!("/{}/put", asked.segment), b"fired")
+                .map_err(no_timer)?;
             Ok(bytes(Vec::new()))
         }
         "timers" => {

@@ -13,6 +13,7 @@
 //! | `place` | none | where the handler runs, as JSON: the fields of `shard-info.place`, with `_` for `-` |
 //! | `config` | the name of a setting | its value; `not-found` "there is no such setting" where there is none |
 //! | `later` | a decimal | empty; the timer `later` is set, due in so many milliseconds, which calls `put` with `fired` |
+//! | `repeat` | a time zone | empty; the timer `later` is set by the calendar of that zone, and calls `put` with `fired` each second |
 //! | `timers` | none | the names of the key's timers, in order, as a JSON list |
 //! | `cancel` | none | `true` if the timer `later` was removed, `false` if there is none |
 //! | `send` | any | empty; the body is sent to the key `KEY-sent`, as a message that calls `put` |
@@ -30,11 +31,11 @@ mod tests;
 use std::hint::black_box;
 use std::time::Duration;
 
-use shardloom_guest::{Call, Due, Failure, Level, Reply, State};
+use shardloom_guest::{Call, Dates, Due, Failure, Level, Reply, State};
 
 shardloom_guest::handler!(handle);
 
-const METHODS: [&str; 21] = [
+const METHODS: [&str; 22] = [
     "echo",
     "put",
     "get",
@@ -49,6 +50,7 @@ const METHODS: [&str; 21] = [
     "place",
     "config",
     "later",
+    "repeat",
     "timers",
     "cancel",
     "send",
@@ -99,6 +101,11 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "later" => {
             let after = Duration::from_millis(decimal(call)? as u64);
             state.timers().set("later", Due::After(after), "put", "fired")?;
+            Ok(Reply::empty())
+        }
+        "repeat" => {
+            let dates = Dates { every: "1 second", first: "00:00", zone: call.text()? };
+            state.timers().repeat("later", dates, "put", "fired")?;
             Ok(Reply::empty())
         }
         "timers" => {

@@ -8,7 +8,7 @@ use super::Line;
 use super::pipe::{Pipe, Said, Value, text};
 use crate::host::{Host, Level, Place, Row};
 use crate::state_error::StateError;
-use crate::timer::{Due, Timer};
+use crate::timer::{Dates, Due, Timer};
 
 /// What a handler under test can ask for.
 #[derive(Debug)]
@@ -96,6 +96,18 @@ impl Host for Desk {
             Due::Every(every) => ("every", milliseconds(every)),
         };
         self.ask("set-timer", &[of(name), of(kind), of(&time), of(method), Some(body)]).map(drop)
+    }
+
+    fn repeat_timer(
+        &self,
+        name: &str,
+        dates: Dates<'_>,
+        method: &str,
+        body: &[u8],
+    ) -> Result<(), StateError> {
+        let Dates { every, first, zone } = dates;
+        self.ask("repeat-timer", &[of(name), of(every), of(first), of(zone), of(method), Some(body)])
+            .map(drop)
     }
 
     fn cancel_timer(&self, name: &str) -> Result<bool, StateError> {

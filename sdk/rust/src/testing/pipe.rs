@@ -2,9 +2,14 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::io::{BufRead, BufReader, Write as _};
+use std::io::{self, BufRead, BufReader, ErrorKind, Write as _};
+#[cfg(not(unix))]
+use std::io::{PipeReader as Answers, PipeWriter as Asked};
+#[cfg(unix)]
+use std::os::unix::net::{UnixStream as Answers, UnixStream as Asked};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, Command};
+use std::time::Duration;
 
 use crate::state_error::StateError;
 
@@ -17,26 +22,41 @@ pub(super) type Value<'a> = Option<&'a [u8]>;
 /// The values of an answer.
 pub(super) type Said = Vec<Option<Vec<u8>>>;
 
+/// How long an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(60);
+
+const ENDED: &str = "`shardloom world` has ended: it has said why on standard error";
+const SILENT: &str = "`shardloom world` does not answer: see that SHARDLOOM_BIN, or else the PATH, names a shardloom of this \
+                      SDK's version";
+
 /// A process of its own, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Pipe {
     process: Child,
-    answers: BufReader<ChildStdout>,
+    asked: Asked,
+    answers: BufReader<Answers>,
+    /// Why no line is sent any more: a late answer would be taken for that of the next one.
+    trouble: Option<&'static str>,
 }
 
 impl Pipe {
     pub(super) fn open() -> Pipe {
-        let mut command = Command::new(program());
-        let started = command.args(["world", SDK]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut process = started.unwrap_or_else(|error| {
+        let program = program();
+        let mut command = Command::new(&program);
+        command.args(["world", SDK]);
+        Pipe::start(command, ANSWER_WAIT_MAX).unwrap_or_else(|error| {
             panic!(
                 "tests run on `{} world`, which does not start: {error}. Put shardloom on the PATH, or say where it is in \
                  SHARDLOOM_BIN",
-                command.get_program().display()
+                program.display()
             )
-        });
-        let answers = BufReader::new(process.stdout.take().expect("it is piped"));
-        Pipe { process, answers }
+        })
+    }
+
+    /// The command is taken because it holds the other ends: only without it does the end of the process show.
+    fn start(mut command: Command, wait_max: Duration) -> io::Result<Pipe> {
+        let (asked, answers) = connect(&mut command, wait_max)?;
+        Ok(Pipe { process: command.spawn()?, asked, answers: BufReader::new(answers), trouble: None })
     }
 
     /// Sends a line, and gives the values of the answer, or what a handler is refused with.
@@ -49,10 +69,7 @@ impl Pipe {
                 .iter()
                 .for_each(|byte| write!(line, "{byte:02x}").expect("it is a text"));
         }
-        // Where this fails, no answer comes.
-        let _ = self.process.stdin.as_mut().expect("it is piped").write_all((line + "\n").as_bytes());
-        let answer = (&mut self.answers).lines().next().and_then(Result::ok);
-        let answer = answer.expect("`shardloom world` has ended: it has said why on standard error");
+        let answer = self.exchange(&(line + "\n")).unwrap_or_else(|trouble| panic!("{trouble}"));
         let mut words = answer.split(' ');
         let (case, said) = (words.next().unwrap_or_default(), words.map(bytes).collect::<Said>());
         match case {
@@ -64,13 +81,48 @@ impl Pipe {
             _ => panic!("{}", text(&said[0])),
         }
     }
+
+    /// Gives the line that answers this one, or says why there is none.
+    fn exchange(&mut self, line: &str) -> Result<String, &'static str> {
+        if let Some(trouble) = self.trouble {
+            return Err(trouble);
+        }
+        let sent = self.asked.write_all(line.as_bytes());
+        let trouble = match sent.and_then(|()| (&mut self.answers).lines().next().transpose()) {
+            Ok(Some(answer)) => return Ok(answer),
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => SILENT,
+            _ => ENDED,
+        };
+        Err(self.trouble.insert(trouble))
+    }
 }
 
 impl Drop for Pipe {
     fn drop(&mut self) {
-        // Its input is closed by this, and it ends with that.
+        // One that hangs would not end with its input.
+        let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Gives a command its input and output: a socket, which unlike a pipe can have a deadline.
+#[cfg(unix)]
+fn connect(command: &mut Command, wait_max: Duration) -> io::Result<(Asked, Answers)> {
+    use std::os::fd::OwnedFd;
+
+    let (ours, theirs) = Asked::pair()?;
+    ours.set_read_timeout(Some(wait_max))?;
+    ours.set_write_timeout(Some(wait_max))?;
+    command.stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
+    Ok((ours.try_clone()?, ours))
+}
+
+/// Gives a command its input and output, without a deadline.
+#[cfg(not(unix))]
+fn connect(command: &mut Command, _: Duration) -> io::Result<(Asked, Answers)> {
+    let ((input, asked), (answers, output)) = (io::pipe()?, io::pipe()?);
+    command.stdin(input).stdout(output);
+    Ok((asked, answers))
 }
 
 /// A value of an answer as text.
@@ -88,4 +140,24 @@ fn program() -> OsString {
     let note = std::fs::read_to_string(Path::new(SDK).join(".shardloom-program")).unwrap_or_default();
     let maker = Some(note.trim()).filter(|maker| Path::new(maker).is_file());
     named.unwrap_or_else(|| maker.unwrap_or("shardloom").into())
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    fn check(script: &str, wait_max: Duration, line: &str, trouble: &'static str) {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        let mut pipe = Pipe::start(command, wait_max).expect("there is a shell");
+        assert_eq!([pipe.exchange(line), pipe.exchange("now\n")], [Err(trouble), Err(trouble)]);
+    }
+
+    #[test]
+    fn a_process_that_hangs_is_told_from_one_that_has_ended() {
+        let short = Duration::from_millis(20);
+        check("exec sleep 600", short, "now\n", SILENT);
+        check("exec sleep 600", short, &"0".repeat(4 << 20), SILENT);
+        check("exit", ANSWER_WAIT_MAX, "now\n", ENDED);
+    }
 }
