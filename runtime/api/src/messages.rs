@@ -7,6 +7,7 @@ use shardloom_control::TokenRole::Admin;
 use crate::calls::CallQuery;
 use crate::endpoint::About::Workload;
 use crate::endpoint::{Content, Endpoint, Verb};
+use crate::timers::WaitsFor;
 use crate::words::words;
 
 /// Sends a workload a message.
@@ -117,6 +118,8 @@ pub struct Message {
     pub body: String,
     /// Why it was given up, or its last try has failed.
     pub trouble: Option<String>,
+    /// Why it has not run.
+    pub waits_for: WaitsFor,
 }
 
 /// What is to become of a message.

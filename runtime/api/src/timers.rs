@@ -3,10 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Deployer};
+use shardloom_protocol::waits::Wait;
 
 use crate::endpoint::About::Workload;
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::words;
+use crate::words::{word_of, words};
 
 /// Lists the timers of a workload.
 pub const LIST: Endpoint<ListQuery, (), Timers> = Endpoint::new(
@@ -90,6 +91,13 @@ pub struct Timer {
     pub given_up: u32,
     /// Why the last run has failed, if it has.
     pub trouble: Option<String>,
+    /// Why it has not run.
+    pub waits_for: WaitsFor,
+}
+
+word_of! {
+    /// What a timer or a message waits for; the first, where it is several things.
+    WaitsFor, Wait::ALL.map(Wait::name)
 }
 
 /// What is to become of a timer.

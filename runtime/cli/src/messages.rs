@@ -18,7 +18,8 @@ use super::table::{Align, Table};
     group = ArgGroup::new("change").args(["run", "drop"]),
     group = ArgGroup::new("all").args(["run_all", "drop_all"]).conflicts_with_all(["change", "after", "limit"]),
     after_help = "A message that was refused, or has failed ten times, is given up. Those behind it are carried out, and it is kept until somebody
-says what is to become of it.
+says what is to become of it. WAITS FOR is one of: person (--run, --drop or `resume`), date (the pause after a failure), older (a message
+for its key), room (on the disk), time (the voters' clocks), turn (its key is busy).
 
 Examples:
   shardloom messages billing
@@ -152,6 +153,7 @@ fn table(messages: &[Message]) -> String {
         ("FROM", Align::Left),
         ("METHOD", Align::Left),
         ("BODY", Align::Left),
+        ("WAITS FOR", Align::Left),
         ("TROUBLE", Align::Left),
     ]);
     for message in messages {
@@ -162,6 +164,7 @@ fn table(messages: &[Message]) -> String {
             from.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
             message.method.clone(),
             message.body.chars().take(BODY_SHOWN).collect(),
+            message.waits_for.to_string(),
             message.trouble.clone().unwrap_or_default(),
         ]);
     }

@@ -13,6 +13,7 @@ use super::table::{Align, Table};
 #[command(
     group = ArgGroup::new("change").args(["run", "drop"]),
     after_help = "A timer whose run has failed ten times, or was refused, is set aside, and fires no more until --run has it run again.
+WAITS FOR is one of: person (--run, --drop or `resume`), date, room (on the disk), time (the voters' clocks), turn (its key is busy).
 
 Examples:
   shardloom timers rooms
@@ -118,6 +119,7 @@ fn table(timers: &[Timer]) -> String {
         ("EVERY", Align::Right),
         ("METHOD", Align::Left),
         ("TRIES", Align::Right),
+        ("WAITS FOR", Align::Left),
         ("TROUBLE", Align::Left),
     ]);
     for timer in timers {
@@ -128,6 +130,7 @@ fn table(timers: &[Timer]) -> String {
             timer.every_ms.map(|every| format!("{} s", every as f64 / 1000.0)).unwrap_or_default(),
             timer.method.clone(),
             timer.tries.to_string(),
+            timer.waits_for.to_string(),
             timer.trouble.clone().unwrap_or_default(),
         ]);
     }

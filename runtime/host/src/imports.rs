@@ -2,7 +2,9 @@
 
 use wasmtime::component::{HasSelf, Linker};
 
-use crate::bindings::shard_handler::shardloom::shard::{expiry, messages, shard_info, store, timers};
+use crate::bindings::shard_handler::shardloom::shard::{
+    calendar, expiry, messages, shard_info, store, timers,
+};
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
 use crate::guest::Guest;
@@ -25,6 +27,7 @@ pub(crate) fn link<'a>(
     store::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     keyvalue::link(linker)?;
     timers::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    calendar::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     expiry::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     messages::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

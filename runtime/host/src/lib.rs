@@ -97,4 +97,6 @@ pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, Broken, IncomingBody, Part, Streams};
 pub use turns::computing_max;
 pub use weigher::{ShardLoad, Weigher, WeigherError};
-pub use world::{World, has_values_expire, missing, outgoing_http, sends_messages, sets_timers};
+pub use world::{
+    World, has_calendar, has_values_expire, missing, outgoing_http, sends_messages, sets_timers,
+};

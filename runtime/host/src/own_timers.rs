@@ -1,10 +1,11 @@
-//! `shardloom:shard/timers`: the [timers](shardloom_objects::timers) of the call's key, as the guest has them.
+//! `shardloom:shard/timers` and `calendar`: the [timers](shardloom_objects::timers) of the call's key, as the guest has them.
 
 use shardloom_objects::bounds::Refused;
+use shardloom_objects::calendar::Dates;
 use shardloom_objects::call::Due;
 use shardloom_objects::timers::{Timer, TimerName};
 
-use crate::bindings::shard_handler::shardloom::shard::timers as wit;
+use crate::bindings::shard_handler::shardloom::shard::{calendar, timers as wit};
 use crate::guest::Guest;
 use crate::stage::Closed;
 use wit::TimerError;
@@ -40,6 +41,20 @@ impl wit::Host for Guest {
             body: body.into(),
         };
         Ok(page.into_iter().map(shown).collect())
+    }
+}
+
+impl calendar::Host for Guest {
+    fn repeat(
+        &mut self,
+        name: String,
+        dates: calendar::Dates,
+        method: String,
+        body: Vec<u8>,
+    ) -> wasmtime::Result<Result<(), TimerError>> {
+        let due = Due::Dates(Dates { every: &dates.every, first: &dates.first, zone: &dates.zone });
+        let (name, when) = (TimerName { key: &self.key, name: &name }, (due, self.clock.now()));
+        Ok(taken(self.stage.within(|call| call.set_timer(name, when, method, body.into()))?))
     }
 }
 

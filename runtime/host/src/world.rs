@@ -19,9 +19,10 @@ pub enum World {
 }
 
 /// Imports that a handler always gets. Our own interfaces match within 0.1.x, which only adds functions.
-const HANDLER_GRANTS: [&str; 13] = [
+const HANDLER_GRANTS: [&str; 14] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
+    CALENDAR,
     MESSAGES,
     EXPIRY,
     "shardloom:shard/shard-info@0.1.",
@@ -48,6 +49,8 @@ pub(crate) const LOGGING: &str = "wasi:logging/logging";
 
 /// The import by which a component sets timers.
 const TIMERS: &str = "shardloom:shard/timers@0.1.";
+/// The import by which it gives them a first date and a zone.
+const CALENDAR: &str = "shardloom:shard/calendar@0.1.";
 /// The import by which a component sends messages.
 const MESSAGES: &str = "shardloom:shard/messages@0.1.";
 /// The import by which a component writes values that expire.
@@ -135,6 +138,11 @@ pub fn missing(world: World, imports: &[String]) -> Vec<&str> {
 /// Whether a component can set timers.
 pub fn sets_timers(imports: &[String]) -> bool {
     imports.iter().any(|import| stands_for(TIMERS, import))
+}
+
+/// Whether a component can set timers by the calendar.
+pub fn has_calendar(imports: &[String]) -> bool {
+    imports.iter().any(|import| stands_for(CALENDAR, import))
 }
 
 /// Whether a component can send messages.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use shardloom_sharding::timers::{EVERY_MS_MIN, Schedule};
 
 use crate::bounds::Refused;
+use crate::calendar::{Calendar, Dates};
 use crate::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
 use crate::messages::{Sent, encode};
 use crate::rows::after;
@@ -19,15 +20,17 @@ use crate::transaction::Transaction;
 /// What a guest is answered, or why it is refused. The error outside ends its call.
 pub type Answer<T> = Result<Result<T, Refused>, StateError>;
 
-/// When a timer is due, in milliseconds.
+/// When a timer is due. Numbers are milliseconds.
 #[derive(Clone, Copy, Debug)]
-pub enum Due {
+pub enum Due<'a> {
     /// So long from now.
     After(u64),
     /// So long after the beginning of 1970.
     At(u64),
     /// Again and again, with so long in between.
     Every(u64),
+    /// Again and again, at these dates.
+    Dates(Dates<'a>),
 }
 
 /// One page of the keys of a bucket.
@@ -97,13 +100,13 @@ impl Transaction {
     pub fn set_timer(
         &mut self,
         TimerName { key, name }: TimerName<'_>,
-        (due, now): (Due, u64),
+        (due, now): (Due<'_>, u64),
         method: String,
         body: Bytes,
     ) -> Answer<()> {
         let checked = check_owner(key).and(check_name(name)).and(check_method("timer", &method));
-        let timer = match checked.and_then(|()| schedule(due, now)) {
-            Ok(schedule) => Timer::new(schedule, method, body),
+        let timer = match checked.and_then(|()| timer(due, now, method, body)) {
+            Ok(timer) => timer,
             Err(words) => return Ok(Err(Refused::Invalid(words))),
         };
         self.set_around(&Space::timers(key), name.as_bytes(), timer.encode()?, &timer.body)
@@ -159,15 +162,20 @@ fn text(bytes: Bytes, what: &str) -> Result<String, StateError> {
         .map_err(|_| StateError::new(format!("{what} is not text: nobody wrote it")))
 }
 
-fn schedule(due: Due, now: u64) -> Result<Schedule, String> {
-    match due {
-        Due::After(ms) => Ok(Schedule::once(now.saturating_add(ms))),
-        Due::At(time) => Ok(Schedule::once(time)),
+fn timer(due: Due<'_>, now: u64, method: String, body: Bytes) -> Result<Timer, String> {
+    let schedule = match due {
+        Due::After(ms) => Schedule::once(now.saturating_add(ms)),
+        Due::At(time) => Schedule::once(time),
         Due::Every(ms) if ms < EVERY_MS_MIN => {
-            Err(format!("a timer runs every {EVERY_MS_MIN} ms at most, and not every {ms}"))
+            return Err(format!("a timer runs every {EVERY_MS_MIN} ms at most, and not every {ms}"));
         }
-        Due::Every(ms) => Ok(Schedule::repeated(now, ms)),
-    }
+        Due::Every(ms) => Schedule::repeated(now, ms),
+        Due::Dates(dates) => {
+            let timer = Timer::by_calendar(Calendar::new(dates, now)?, now, method, body);
+            return timer.ok_or_else(|| "none of these dates comes before the year 10000".into());
+        }
+    };
+    Ok(Timer::new(schedule, method, body))
 }
 
 /// Whether a key can have timers.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use shardloom_protocol::messages::{Delivery, MessageAct, MessageTurn};
+use shardloom_sharding::ids::Position;
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::{AllRules, Rule, Rules};
 use shardloom_sharding::timers::Run;
@@ -35,6 +36,15 @@ pub struct Changed {
     pub waiting: isize,
 }
 
+/// The keys that the messages of a delivery are for. It is taken only if all of them belong to the shard: its sender may
+/// have gone by another shard function, and sends those that have moved anew.
+///
+/// # Errors
+/// A message cannot be read.
+pub fn keys(delivery: &Delivery) -> Result<BTreeSet<String>, StateError> {
+    delivery.messages.iter().map(|(_, sent)| decode(sent).map(|sent: Sent| sent.to)).collect()
+}
+
 /// The messages of a delivery that have not arrived before (rule 35), and the mark that says that they have.
 /// Those that are not `wanted` end here.
 ///
@@ -55,6 +65,12 @@ pub fn delivered(
     }
     let mark = last.map(|name| Write { key: channel.mark(), value: Some(name.to_bytes().to_vec().into()) });
     Ok((new, mark))
+}
+
+/// Up to where the receiver's log is committed before a delivery is answered, where it ends at `last` with what that has
+/// written. A delivery that has brought nothing new waits, too: the one before it may still be lost (rule 35).
+pub fn confirmed_after(rules: impl Rules, last: Position) -> Position {
+    if rules.holds(Rule::MessageConfirmedCommitted) { last } else { Position(0) }
 }
 
 /// A message that this workload has sent, as it arrives.
@@ -99,6 +115,24 @@ pub fn next(
     key: &str,
 ) -> Result<Option<(u64, Arrived)>, StateError> {
     first_row(rules, view, key)?.map(|(number, message)| Ok((number, decode(&message)?))).transpose()
+}
+
+/// Sees to a key that has its turn and no [`next`] message. Either somebody has removed that, or it cannot be read: then
+/// it is given up as it is, and the others go on.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn pass_over(view: &dyn StateView, key: &str, now: u64) -> Result<Changed, StateError> {
+    let first = first_row(AllRules, view, key)?;
+    let Some((number, message)) = first.filter(|(_, message)| decode::<Arrived>(message).is_err()) else {
+        return Ok(Changed { writes: next_turn(view, key, None, now)?.into_iter().collect(), waiting: 0 });
+    };
+    let moved = [(WAITING, None), (GIVEN_UP, Some(message))];
+    let moved = moved.map(|(kind, value)| Write { key: row(kind, key, number), value });
+    Ok(Changed {
+        writes: moved.into_iter().chain(next_turn(view, key, Some(number), now)?).collect(),
+        waiting: -1,
+    })
 }
 
 /// What becomes of a message that was tried: it is over, is given up, or is tried again before all others
@@ -164,10 +198,7 @@ pub fn by_hand(view: &dyn StateView, key: &str, turn: MessageTurn, now: u64) -> 
 
 /// What becomes of a key's timer once the message of this number is over: it stays for the next one, and
 /// goes with the last.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn next_turn(
+fn next_turn(
     view: &dyn StateView,
     key: &str,
     over: Option<u64>,
@@ -235,5 +266,15 @@ mod tests {
         assert_eq!(after_act(0, MessageAct::RunAgain), (0, true));
         assert_eq!(after_act(2, MessageAct::RunAgain), (0, true));
         assert_eq!(after_act(1, MessageAct::Drop), (0, false), "the one that fails is still there");
+    }
+
+    #[test]
+    fn a_message_that_cannot_be_read_is_given_up_as_it_is() {
+        let (mut rows, newer) = (held_up(), Bytes::from_static(b"\x02"));
+        rows.0.insert(row(WAITING, "k", 0), newer.clone());
+        assert!(next(AllRules, &rows, "k").is_err());
+        rows.apply(pass_over(&rows, "k", 1).unwrap().writes);
+        assert_eq!(rows.0.get(&row(GIVEN_UP, "k", 0)), Some(&newer));
+        assert_eq!(next(AllRules, &rows, "k").unwrap().unwrap().0, 1);
     }
 }

@@ -8,16 +8,20 @@
 //! - [`state`]: rows as they are read and changed; [`memory`] keeps some without a disk;
 //! - [`rows`]: every kind of row; [`key_layout`] and [`object`]: those that a guest reaches;
 //! - [`timers`], [`messages`], [`expiry`] with [`expiring`], [`parts`], [`replies`]: the bytes of each kind,
-//!   and what changes with it; [`inbox`]: what becomes of messages that arrive;
+//!   and what changes with it; [`calendar`]: dates as people say them;
+//! - [`outbox`]: what becomes of messages that are sent; [`inbox`]: and of those that arrive;
 //! - [`transaction`] with [`bounds`] and [`scan`]: what a call sees and may write; [`call`]: its other imports;
 //! - [`sweep`]: how what has expired goes; [`unexpired`]: what calls see meanwhile;
-//! - [`turns`]: what runs next on a node, by what its [`looks`] find;
+//! - [`turns`]: what runs next on a node, by what its [`looks`] find; [`channels`]: where it delivers next; [`waits`]: why
+//!   something has not run;
 //! - [`world`]: all of it for one workload, without a node, for the tests of handlers.
 
 #![forbid(unsafe_code)]
 
 pub mod bounds;
+pub mod calendar;
 pub mod call;
+pub mod channels;
 pub mod expiring;
 pub mod expiry;
 pub mod inbox;
@@ -26,6 +30,7 @@ pub mod looks;
 pub mod memory;
 pub mod messages;
 pub mod object;
+pub mod outbox;
 pub mod parts;
 pub mod replies;
 pub mod rows;
@@ -36,6 +41,7 @@ pub mod timers;
 pub mod transaction;
 pub mod turns;
 pub mod unexpired;
+pub mod waits;
 pub mod world;
 
 pub use state::{Scan, StateError, StateView, Write};

@@ -15,6 +15,8 @@
 //! Numbers are big-endian. While a call runs, the rows that it adds to the third kind end with its count of messages, and not
 //! with shard, origin and name: whoever writes the call's changes knows these ([`Staged`]).
 //!
+//! The shard of a message that has none is [`ASIDE`](crate::outbox::ASIDE).
+//!
 //! The *origin* is 0 in a cluster that was never restored, and another number after each restore. Epochs begin anew in
 //! another cluster, and names with them.
 
@@ -83,6 +85,24 @@ impl Arrived {
     pub fn sender(&self) -> Option<String> {
         let (workload, key) = self.from.as_ref()?;
         Some(format!("message {workload} {}", utf8_percent_encode(key, NON_ALPHANUMERIC)))
+    }
+}
+
+/// Which restore a cluster has had last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// The origin of the messages that are sent since.
+    pub origin: u64,
+    /// Its entry in the control log.
+    pub restored: Option<u64>,
+}
+
+impl History {
+    /// Whether a state that was last deleted by the entry `erased` was so after a message of this origin was sent to it,
+    /// whose sender knew the control log up to `known`. That index counts in this log only since the last restore; older
+    /// messages came with that.
+    pub fn is_deleted_since(self, erased: u64, origin: u64, known: u64) -> bool {
+        erased > self.restored.filter(|_| origin != self.origin).unwrap_or(known)
     }
 }
 

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::protocol::rules::Rules;
 use shardloom_sharding::timers::{Run, Schedule};
 
+use crate::calendar::Calendar;
 use crate::key_layout::TIMERS;
 use crate::rows::Kind;
 use crate::state::{StateError, StateView, Write};
@@ -54,10 +55,18 @@ pub struct Timer {
     pub body: Bytes,
     /// Why its last run has failed, if it has.
     pub trouble: Option<String>,
-    /// The date of a repeated timer, while it is due at another one: to be tried again, or run by hand. It
-    /// stands behind all else in the row, where older builds pass over it.
+    /// It stands behind all else in the row, where older builds pass over it.
     #[serde(skip)]
-    pub regular: Option<u64>,
+    later: Option<Later>,
+}
+
+/// What the later dates of a repeated timer go by, where that is not its schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Later {
+    /// This date of it, while it is due at another one: to be tried again, or run by hand.
+    Regular(u64),
+    /// A first date and a zone.
+    Calendar(Box<Calendar>),
 }
 
 /// Whose timer it is, and how it is called.
@@ -72,7 +81,14 @@ pub struct TimerName<'a> {
 impl Timer {
     /// One that has not run yet.
     pub fn new(schedule: Schedule, method: String, body: Bytes) -> Timer {
-        Timer { schedule, method, body, trouble: None, regular: None }
+        Timer { schedule, method, body, trouble: None, later: None }
+    }
+
+    /// One that runs at the dates of a calendar from now on; none where no date is to come.
+    pub fn by_calendar(calendar: Calendar, now: u64, method: String, body: Bytes) -> Option<Timer> {
+        let schedule =
+            Schedule { every: Some(calendar.every_ms()), ..Schedule::once(calendar.next_after(now)?) };
+        Some(Timer { later: Some(Later::Calendar(Box::new(calendar))), ..Timer::new(schedule, method, body) })
     }
 
     /// One of the host's own: its name says what it is for.
@@ -83,32 +99,46 @@ impl Timer {
     /// The same, due now, as somebody has asked by hand. Its later dates stay.
     #[must_use]
     pub fn brought_forward(self, now: u64) -> Timer {
-        Timer { schedule: self.schedule.brought_forward(now), regular: self.regular_date(), ..self }
+        Timer { schedule: self.schedule.brought_forward(now), later: self.later_dates(), ..self }
     }
 
     /// What it is once a run has ended; none where it is over.
     pub fn after(self, run: Run, trouble: Option<String>, now: u64) -> Option<Timer> {
         let mut schedule = self.schedule.after(run, now)?;
         if schedule.tries > 0 {
-            return Some(Timer { schedule, trouble, regular: self.regular_date(), ..self });
+            return Some(Timer { schedule, trouble, later: self.later_dates(), ..self });
         }
-        if let Some((regular, every)) = self.regular.zip(schedule.every) {
-            // The first of its dates that is to come.
-            let past = (i128::from(now) - i128::from(regular)).rem_euclid(every.max(1).into());
-            schedule.due = Some(now.saturating_add(every - past as u64));
+        match (&self.later, schedule.every) {
+            (Some(Later::Regular(regular)), Some(every)) => {
+                // The first of its dates that is to come.
+                let past = (i128::from(now) - i128::from(*regular)).rem_euclid(every.max(1).into());
+                schedule.due = Some(now.saturating_add(every - past as u64));
+                return Some(Timer { schedule, trouble, later: None, ..self });
+            }
+            (Some(Later::Calendar(calendar)), _) => {
+                // The time may have been corrected by a little during the run: its date does not come again.
+                let ran = self.schedule.due.filter(|due| !is_astray(calendar, *due, now));
+                schedule.due = Some(calendar.next_after(ran.unwrap_or(now).max(now)).unwrap_or(u64::MAX));
+            }
+            _ => {}
         }
-        Some(Timer { schedule, trouble, regular: None, ..self })
+        Some(Timer { schedule, trouble, ..self })
     }
 
-    fn regular_date(&self) -> Option<u64> {
-        self.schedule.every.and(self.regular.or(self.schedule.due))
+    fn later_dates(&self) -> Option<Later> {
+        self.later.clone().or(self.schedule.every.and(self.schedule.due).map(Later::Regular))
     }
 
     /// Whether it fires now, under this name. Messages that nobody has tried yet wait for no date: so no
     /// clock can hold them up.
     pub fn fires(&self, rules: impl Rules, name: &str, now: u64) -> bool {
-        let is_untried = name == MESSAGES && self.schedule.tries == 0 && self.schedule.due.is_some();
-        is_untried || self.schedule.fires(rules, now)
+        match (self.schedule, &self.later) {
+            (Schedule { due: Some(_), tries: 0, .. }, _) if name == MESSAGES => true,
+            (Schedule { due: Some(due), tries: 0, .. }, Some(Later::Calendar(calendar))) => {
+                Schedule::once(due).fires(rules, now) || is_astray(calendar, due, now)
+            }
+            (schedule, _) => schedule.fires(rules, now),
+        }
     }
 
     /// The timer as its row has it.
@@ -116,10 +146,11 @@ impl Timer {
     /// # Errors
     /// Never for a timer: the encoding has no bounds of its own.
     pub fn encode(&self) -> Result<Vec<u8>, StateError> {
-        let bytes = postcard::to_extend(self, vec![VERSION]);
-        let mut bytes = bytes.map_err(|error| StateError::new(format!("a timer cannot be kept: {error}")))?;
-        bytes.extend(self.regular.into_iter().flat_map(u64::to_be_bytes));
-        Ok(bytes)
+        let bytes = match &self.later {
+            Some(later) => postcard::to_extend(&(self, later), vec![VERSION]),
+            None => postcard::to_extend(self, vec![VERSION]),
+        };
+        bytes.map_err(|error| StateError::new(format!("a timer cannot be kept: {error}")))
     }
 
     /// Reads a row.
@@ -129,10 +160,17 @@ impl Timer {
     pub fn decode(row: &[u8]) -> Result<Timer, StateError> {
         let bytes =
             row.strip_prefix(&[VERSION]).ok_or_else(|| StateError::new("a timer is of a newer build"))?;
-        let (timer, rest) = postcard::take_from_bytes(bytes)
-            .map_err(|error| StateError::new(format!("a timer cannot be read: {error}")))?;
-        Ok(Timer { regular: rest.first_chunk().copied().map(u64::from_be_bytes), ..timer })
+        let unreadable = |error| StateError::new(format!("a timer cannot be read: {error}"));
+        let (timer, rest) = postcard::take_from_bytes(bytes).map_err(unreadable)?;
+        let later = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose().map_err(unreadable)?;
+        Ok(Timer { later, ..timer })
     }
+}
+
+/// Whether a date is further off than the next but one: the clock was ahead when it was set, and has been set right since.
+fn is_astray(calendar: &Calendar, due: u64, now: u64) -> bool {
+    let next_but_one = || calendar.next_after(calendar.next_after(now)?);
+    due > now && next_but_one().is_some_and(|date| due > date)
 }
 
 impl TimerName<'_> {
@@ -250,11 +288,20 @@ mod tests {
     use shardloom_sharding::protocol::rules::AllRules;
 
     use super::*;
+    use crate::calendar::Dates;
 
     const TEA: TimerName<'_> = TimerName { key: "ada", name: "tea" };
 
     fn timer(schedule: Schedule) -> Timer {
         Timer::new(schedule, "drink".into(), Bytes::from_static(b"hot"))
+    }
+
+    const DAY: u64 = 86_400_000;
+
+    /// One that is set at the beginning of 1970.
+    fn daily(first: &str) -> Timer {
+        let calendar = Calendar::new(Dates { every: "1 day", first, zone: "UTC" }, 0).unwrap();
+        Timer::by_calendar(calendar, 0, "drink".into(), Bytes::from_static(b"hot")).unwrap()
     }
 
     fn set(timer: Option<&Timer>) -> Write {
@@ -302,10 +349,13 @@ mod tests {
         let bytes = timer.encode().unwrap();
         let golden = b"\x01\x01\xac\x02\x01\xc8\x01\x01\x02\x05drink\x03hot\x00";
         assert_eq!((&bytes[..], Timer::decode(&bytes)), (&golden[..], Ok(timer.clone())));
-        let off_its_date = Timer { regular: Some(258), ..timer.clone() };
+        let off_its_date = Timer { later: Some(Later::Regular(258)), ..timer.clone() };
         let bytes = off_its_date.encode().unwrap();
-        assert_eq!(bytes, [&golden[..], b"\0\0\0\0\0\0\x01\x02"].concat());
+        assert_eq!(bytes, [&golden[..], b"\0\x82\x02"].concat());
         assert_eq!(Timer::decode(&bytes), Ok(off_its_date));
+        let by_calendar = Timer { schedule: timer.schedule, ..daily("1970-01-01 00:01") };
+        assert_eq!(by_calendar.encode().unwrap(), [&golden[..], b"\x01\x01\x01\x78\x03UTC"].concat());
+        assert_eq!(Timer::decode(&by_calendar.encode().unwrap()), Ok(by_calendar));
         assert_eq!(postcard::from_bytes(&bytes[1..]), Ok(timer), "as older builds read it");
         assert!(Timer::decode(b"\x02").is_err() && Timer::decode(b"").is_err());
     }
@@ -314,7 +364,7 @@ mod tests {
     fn a_repeated_timer_keeps_its_dates_through_failures_and_runs_by_hand() {
         let due_after = |timer: Timer, runs: &[(Run, u64)]| {
             let last = runs.iter().fold(timer, |timer, (run, now)| timer.after(*run, None, *now).unwrap());
-            (last.schedule.due, last.regular)
+            (last.schedule.due, last.later)
         };
         let nightly = timer(Schedule::repeated(0, 10_000));
         let by_hand = nightly.clone().brought_forward(4_000);
@@ -322,5 +372,23 @@ mod tests {
         assert_eq!(due_after(by_hand, &[(Run::Failed, 4_001), (Run::Refused, 5_002)]), (Some(10_000), None));
         let tries = [(Run::Failed, 10_000), (Run::Failed, 11_003), (Run::Done, 13_007)];
         assert_eq!(due_after(nightly, &tries), (Some(20_000), None));
+    }
+
+    #[test]
+    fn a_timer_by_the_calendar_keeps_its_dates_and_has_each_once() {
+        let due = |timer: Option<Timer>| timer.and_then(|timer| timer.schedule.due);
+        let timer = daily("1970-01-02");
+        assert_eq!(due(timer.clone().brought_forward(5).after(Run::Done, None, 6)), Some(DAY));
+        assert_eq!(due(timer.clone().after(Run::Done, None, DAY - 1)), Some(2 * DAY));
+        let failed = timer.after(Run::Failed, None, DAY).unwrap();
+        assert_eq!(due(failed.after(Run::Done, None, 4 * DAY + 7)), Some(5 * DAY));
+    }
+
+    #[test]
+    fn it_waits_for_a_first_date_that_is_far_off_and_not_for_one_of_a_wrong_clock() {
+        assert!(!daily("1980-01-01").fires(AllRules, TEA.name, 0));
+        let astray = daily("1970-01-02").after(Run::Done, None, 400 * DAY).unwrap();
+        assert_eq!([399 * DAY, DAY].map(|now| astray.fires(AllRules, TEA.name, now)), [false, true]);
+        assert_eq!(astray.after(Run::Done, None, DAY).unwrap().schedule.due, Some(2 * DAY));
     }
 }

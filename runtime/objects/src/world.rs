@@ -17,6 +17,7 @@ use crate::inbox;
 use crate::memory::Rows;
 use crate::messages::{Arrived, Sent, Staged, WAITING, decode, of_row};
 use crate::object::{ObjectState, placed};
+use crate::outbox::staged;
 use crate::rows::Kind;
 use crate::state::{StateError, StateView, Write};
 use crate::sweep::Sweep;
@@ -219,8 +220,7 @@ impl World {
 
     /// Has the messages of a call arrive, or keeps them for the test to see.
     fn post(&mut self, own: &str, writes: &[Write]) -> Result<(), StateError> {
-        let staged = writes.iter().filter_map(|write| Staged::of_row(&write.key).zip(write.value.as_ref()));
-        let mut staged: Vec<(Staged<'_>, &Bytes)> = staged.collect();
+        let mut staged: Vec<(Staged<'_>, &Bytes)> = writes.iter().filter_map(staged).collect();
         staged.sort_by_key(|(staged, _)| staged.number);
         for (Staged { workload, .. }, row) in staged {
             let sent: Sent = decode(row)?;

@@ -12,6 +12,20 @@ import { ago, segment, span } from "./words.js";
 const ROWS_MAX = 100;
 
 /**
+ * What a timer or a message waits for, by the word of the API.
+ *
+ * @type {Record<string, string>}
+ */
+const WAITS_FOR = {
+  person: "somebody who runs it, removes it or resumes the workload",
+  date: "its date",
+  older: "an older message for its key",
+  room: "room on the disk",
+  time: "the cluster's time",
+  turn: "its key's turn",
+};
+
+/**
  * A list of timers and messages of a workload, and what reads it again.
  *
  * @param {string} name of the workload
@@ -99,14 +113,15 @@ function messageRow(name, message, after) {
 /**
  * @param {string} title
  * @param {string} about
- * @param {{ body: string, trouble?: string | null }} item
+ * @param {Timer | Message} item
  * @param {(HTMLElement | null)[]} actions
  */
 function row(title, about, item, actions) {
+  const waits = item.waits_for ? `. It waits for ${WAITS_FOR[item.waits_for] ?? item.waits_for}.` : "";
   return make(
     "li",
     {},
-    make("div", {}, make("strong", {}, title), ` ${about}`),
+    make("div", {}, make("strong", {}, title), ` ${about}${waits}`),
     item.body && make("pre", {}, item.body),
     item.trouble && make("p", { class: "result bad" }, item.trouble),
     make("div", { class: "remedies" }, ...actions),

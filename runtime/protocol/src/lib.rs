@@ -4,7 +4,7 @@
 //! [`workload`] says what is deployed, with [`key_from`], [`grant`], [`origin`] and [`admission`] in it, [`placement`] where its keys
 //! are, [`call`] is a call on its way, with [`trailers`] in it, [`batch`] is what it writes, [`peer`] is everything that two servers
 //! say to each other, with [`objects`], [`timers`], [`messages`] and [`secret_keys`], [`shard_file`] is a shard's state in a backup, [`kept`] what a backup knows of
-//! workloads.
+//! workloads, [`waits`] why a timer or a message has not run.
 
 pub mod admission;
 pub mod batch;
@@ -24,4 +24,5 @@ pub mod shard_file;
 pub mod shown;
 pub mod timers;
 pub mod trailers;
+pub mod waits;
 pub mod workload;

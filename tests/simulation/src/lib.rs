@@ -7,7 +7,7 @@
 //! - [`model`]: every schedule of one shard in small worlds.
 //! - [`tasks`]: the tasks that run calls on one shard.
 //! - [`timers`]: the timers of one shard.
-//! - [`messages`]: messages from one shard to another.
+//! - [`messages`]: messages from one shard to two others.
 //! - [`expiry`]: a value that expires.
 //! - [`parts`]: a value in parts.
 //! - [`objects`]: what objects of a workload share.

@@ -1,8 +1,12 @@
-//! What the objects of a workload share: rows of their shard, which each call changes by what it has read there, and
-//! instances, which remember what they have seen and run on other shards, too.
+//! What the objects of a workload share: rows of their shard, such as the number of the next message in the product's
+//! [`inbox`], and instances, which remember what they have seen and run on other shards, too.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use shardloom_objects::memory::Rows;
+use shardloom_objects::messages::{Arrived, WAITING};
+use shardloom_objects::{Write, inbox};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::instances::{Fits, Memory};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
@@ -23,39 +27,40 @@ const ELSEWHERE: (ShardId, Epoch) = (ShardId(2), Epoch(1));
 /// Runs one seed.
 ///
 /// # Errors
-/// A call is not counted, or a caller was told what never was.
+/// A message is overwritten, or a caller was told what never was.
 pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
-    // The entries of the log by numbers of their own, each with the count that objects share.
-    let (mut log, mut committed, mut epoch) = (vec![(0, 0)], 0, Epoch(1));
+    // The entries of the log by numbers of their own, each with the rows after it.
+    let (mut log, mut committed, mut epoch) = (vec![(0, Rows::default())], 0, Epoch(1));
     let mut next = 0;
-    // What each object's call has read, while it runs.
-    let mut reads: [Option<u64>; OBJECTS as usize] = [None; OBJECTS as usize];
+    // What each object's call is about to write.
+    let mut batches: [Option<Vec<Write>>; OBJECTS as usize] = Default::default();
     // What the instance has seen last, and entries that callers elsewhere have heard of.
     let (mut seen, mut told): (Option<(Epoch, u64)>, BTreeSet<u64>) = (None, BTreeSet::new());
     for step in 0..STEPS {
-        let (newest, count) = log[log.len() - 1];
+        let (newest, rows) = &log[log.len() - 1];
         match random.range(0, 9) {
             0..=4 => {
                 let object = random.range(0, OBJECTS - 1) as usize;
-                let is_free = reads.iter().all(Option::is_none) || !rules.holds(Rule::SharedRowsInTurn);
-                match reads[object].take() {
-                    Some(read) if read != count => {
-                        return Err(Violation(format!(
-                            "step {step}: {count} calls counted, then {}",
-                            read + 1
-                        )));
-                    }
-                    Some(read) => {
-                        next += 1;
-                        log.push((next, read + 1));
-                        seen = Some((epoch, next));
-                    }
-                    None if is_free => reads[object] = Some(count),
-                    None => {}
+                let is_free = batches.iter().all(Option::is_none) || !rules.holds(Rule::SharedRowsInTurn);
+                let Some(batch) = batches[object].take() else {
+                    batches[object] = is_free.then(|| arrival(rows));
+                    continue;
+                };
+                let mut rows = rows.clone();
+                rows.apply(batch);
+                let waiting = rows.0.keys().filter(|row| row[0] == WAITING).count();
+                if waiting != log.len() {
+                    return Err(Violation(format!(
+                        "step {step}: {} messages came, {waiting} wait",
+                        log.len()
+                    )));
                 }
+                next += 1;
+                log.push((next, rows));
+                seen = Some((epoch, next));
             }
-            5 | 6 => committed = random.range(committed, newest),
+            5 | 6 => committed = random.range(committed, *newest),
             7 | 8 => {
                 let Some((of, entry)) = seen else { continue };
                 let is_there = log.iter().any(|(number, _)| *number == entry);
@@ -77,10 +82,17 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
                 if let Some((lost, _)) = log.drain(kept..).find(|(number, _)| told.contains(number)) {
                     return Err(Violation(format!("step {step}: entry {lost} was told, and never was")));
                 }
-                (epoch, reads) = (Epoch(epoch.0 + 1), [None; OBJECTS as usize]);
+                (epoch, batches) = (Epoch(epoch.0 + 1), Default::default());
                 committed = log[log.len() - 1].0;
             }
         }
     }
     Ok(())
+}
+
+/// The batch by which one more message arrives.
+fn arrival(rows: &Rows) -> Vec<Write> {
+    let (method, headers, body) = (String::new(), Vec::new(), Bytes::new());
+    let message = Arrived { from: None, method, headers, body, ticket: None, trouble: None };
+    inbox::keep(rows, vec![("k".to_owned(), message)], 0).expect("the rows are in memory").writes
 }

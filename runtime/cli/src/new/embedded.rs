@@ -4,6 +4,7 @@
 pub(super) type Embedded = (&'static str, &'static str);
 
 pub(super) const WIT: &[Embedded] = &[
+    ("calendar.wit", include_str!("../../../../wit/calendar.wit")),
     ("handler.wit", include_str!("../../../../wit/handler.wit")),
     ("loads.wit", include_str!("../../../../wit/loads.wit")),
     ("expiry.wit", include_str!("../../../../wit/expiry.wit")),

@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use shardloom_objects::bounds::Refused;
+use shardloom_objects::calendar::Dates;
 use shardloom_objects::call::{Due, bucket};
 use shardloom_objects::key_layout::Space;
 use shardloom_objects::timers::TimerName;
@@ -42,6 +43,13 @@ pub(super) fn import(name: &str, mut asked: Asked<'_>, call: &mut Call, now: u64
             let (method, body) = (asked.next()?, asked.bytes()?.into());
             state.set_timer(TimerName { key, name: &name }, (due, now), method, body)?.map(|()| said)?
         }
+        "repeat-timer" => {
+            let [name, every, first, zone]: [String; 4] =
+                [asked.next()?, asked.next()?, asked.next()?, asked.next()?];
+            let due = Due::Dates(Dates { every: &every, first: &first, zone: &zone });
+            let (method, body) = (asked.next()?, asked.bytes()?.into());
+            state.set_timer(TimerName { key, name: &name }, (due, now), method, body)?.map(|()| said)?
+        }
         "cancel-timer" => said.text(state.cancel_timer(TimerName { key, name: &asked.next::<String>()? })??),
         "timers" => {
             let (of, last) = (asked.maybe::<String>()?, asked.maybe::<String>()?);
@@ -74,7 +82,7 @@ fn space(asked: &mut Asked<'_>) -> anyhow::Result<Space> {
     Ok(asked.maybe::<String>()?.as_deref().map_or_else(|| Ok(Space::plain()), bucket)?)
 }
 
-fn due(asked: &mut Asked<'_>) -> anyhow::Result<Due> {
+fn due(asked: &mut Asked<'_>) -> anyhow::Result<Due<'static>> {
     Ok(match &*asked.next::<String>()? {
         "after" => Due::After(asked.next()?),
         "at" => Due::At(asked.next()?),

@@ -49,7 +49,7 @@ pub async fn run(server: Arc<NodeServer>) {
             admission::tell(&server.admission, &*server.fabric),
             timers::clock::follow(&server),
             timers::firing::run(&server),
-            messages::delivery::run(&server)
+            messages::post::run(&server)
         )
     };
     let _ = server.closing().run_until_cancelled(Box::pin(chores)).await;

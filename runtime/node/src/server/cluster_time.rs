@@ -9,6 +9,8 @@ use tokio::sync::Notify;
 
 /// What the level of formats must be: below it there are no timers.
 pub const TIMERS_SINCE: Level = Level(6);
+/// The same for timers with a first date and a zone.
+pub const CALENDAR_SINCE: Level = Level(9);
 
 /// The cluster's time.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use shardloom_control::operations::{ChangeVersion, Note};
 use shardloom_control::{ControlCommand, Labels, Outcome, RestoreRefused, VersionChange, can_be_canary};
 use shardloom_host as host;
 use shardloom_host::{
-    Admitted, World, has_values_expire, missing, outgoing_http, sends_messages, sets_timers,
+    Admitted, World, has_calendar, has_values_expire, missing, outgoing_http, sends_messages, sets_timers,
 };
 use shardloom_protocol::admission::HostName;
 use shardloom_protocol::digest::Digest;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 use super::allow::{AllowedAct, OWNERS_DECIDE_SINCE};
 use super::calls::undelivered::MESSAGES_SINCE;
 use super::changes::Change;
-use super::cluster_time::TIMERS_SINCE;
+use super::cluster_time::{CALENDAR_SINCE, TIMERS_SINCE};
 use super::differences::differences;
 use super::fabric::{Class, ControlError, Written};
 use super::guests::{self, GuestError};
@@ -272,8 +272,9 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
         let words = format!("{host} is where people find the page: give {name} another name");
         return Err(Problem::new(Code::Refused, words));
     }
-    if sets_timers(&imports) {
-        let is_reached = build_survey::reaches(server, TIMERS_SINCE).await;
+    if sets_timers(&imports) || has_calendar(&imports) {
+        let level = if has_calendar(&imports) { CALENDAR_SINCE } else { TIMERS_SINCE };
+        let is_reached = build_survey::reaches(server, level).await;
         is_reached.map_err(|words| Problem::new(Code::Refused, format!("{name} sets timers: {words}")))?;
     }
     if sends_messages(&imports) || has_values_expire(&imports) {

@@ -10,6 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
+use shardloom_protocol::waits::Wait;
 
 use crate::log;
 
@@ -29,6 +30,12 @@ pub struct CallLabels {
     pub workload: String,
     /// `ok`, or the code of the error.
     pub outcome: &'static str,
+}
+
+/// What messages wait for.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct WaitLabels {
+    waits_for: &'static str,
 }
 
 /// All the node's metrics. Everything in it is cheap to clone and may be observed from any thread.
@@ -57,6 +64,8 @@ pub struct Metrics {
     pub instances_recycled: Counter,
     /// From the moment that a timer is due to the beginning of its call.
     pub timers: Histogram,
+    /// Channels of messages on which nothing arrives.
+    channels_held: Family<WaitLabels, Gauge>,
     /// Open HTTP connections.
     pub connections: Gauge,
     /// Bytes free under the data directory.
@@ -123,6 +132,7 @@ impl Metrics {
             instances_evicted: Counter::default(),
             instances_recycled: Counter::default(),
             timers: Histogram::new(TIMER_BUCKETS_S),
+            channels_held: Family::default(),
             connections: Gauge::default(),
             disk_free_bytes: Gauge::default(),
             disk_full: Gauge::default(),
@@ -145,6 +155,8 @@ impl Metrics {
         registry.register("instances_evicted", "Guest instances evicted", metrics.instances_evicted.clone());
         let recycled = "Guest instances let go of since their memory had grown";
         registry.register("instances_recycled", recycled, metrics.instances_recycled.clone());
+        let held = "Channels of messages on which nothing arrives";
+        registry.register("message_channels_held", held, metrics.channels_held.clone());
         registry.register("connections", "Open HTTP connections", metrics.connections.clone());
         registry.register(
             "disk_free_bytes",
@@ -180,6 +192,14 @@ impl Metrics {
     pub fn observe_call(&self, workload: &str, outcome: &'static str, took: Duration) {
         let labels = CallLabels { workload: workload.to_owned(), outcome };
         self.calls.get_or_create(&labels).observe(took.as_secs_f64());
+    }
+
+    /// Notes what each of the channels waits for on which nothing arrives.
+    pub fn observe_held_channels(&self, waits: &[Wait]) {
+        for wait in [Wait::Deploy, Wait::Room, Wait::Shard, Wait::Backup, Wait::Upgrade] {
+            let count = waits.iter().filter(|found| **found == wait).count();
+            self.channels_held.get_or_create(&WaitLabels { waits_for: wait.name() }).set(count as i64);
+        }
     }
 
     /// Everything in the text format that Prometheus reads.

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_host::StateError;
-use shardloom_sharding::ids::ShardId;
+use shardloom_objects::waits::Circumstances;
+use shardloom_sharding::ids::{NodeId, ShardId};
 
 use super::node_server::NodeServer;
 use super::state::ShardState;
@@ -28,8 +29,8 @@ pub trait Row {
 /// A page of a list.
 #[derive(Debug)]
 pub struct Page<T> {
-    /// Its rows, in order.
-    pub rows: Vec<T>,
+    /// Its rows in order, each with the node that has told of it.
+    pub rows: Vec<(NodeId, T)>,
     /// Whether there may be more after them.
     pub more: bool,
     /// Shards of which nobody could tell.
@@ -37,17 +38,17 @@ pub struct Page<T> {
 }
 
 /// The first rows of all that nodes have told, each with the shards that it serves.
-pub fn merged<T: Row>(view: &View, told: Vec<(Vec<T>, Vec<ShardId>)>, limit: usize) -> Page<T> {
+pub fn merged<T: Row>(view: &View, told: Vec<(NodeId, Vec<T>, Vec<ShardId>)>, limit: usize) -> Page<T> {
     let (mut rows, mut told_of) = (BTreeMap::new(), BTreeSet::new());
     // What lies behind the end of a node's page may be missing between those of another.
     let mut complete_until: Option<T::Place> = None;
-    for (part, shards) in told {
+    for (node, part, shards) in told {
         let is_page = part.len() >= limit || part.iter().map(Row::bytes).sum::<usize>() >= PAGE_BYTES;
         if let Some(last) = part.last().filter(|_| is_page).map(Row::place) {
             complete_until = Some(complete_until.map_or(last.clone(), |until| until.min(last)));
         }
         told_of.extend(shards);
-        rows.extend(part.into_iter().map(|row| (row.place(), row)));
+        rows.extend(part.into_iter().map(|row| (row.place(), (node, row))));
     }
     if let Some(until) = &complete_until {
         rows.retain(|place, _| place <= until);
@@ -55,6 +56,12 @@ pub fn merged<T: Row>(view: &View, told: Vec<(Vec<T>, Vec<ShardId>)>, limit: usi
     let more = rows.len() > limit || complete_until.is_some();
     let unknown_shards = view.map.shards().filter(|shard| !told_of.contains(shard)).count();
     Page { rows: rows.into_values().take(limit).collect(), more, unknown_shards }
+}
+
+/// What holds for the rows of a workload that this node has told of.
+pub fn circumstances(server: &NodeServer, view: &View, workload: &str, node: NodeId) -> Circumstances {
+    let (is_paused, is_full) = (view.paused.contains(workload), view.full.contains(&node));
+    Circumstances { is_paused, is_full, now: server.router.time.now() }
 }
 
 /// The first rows on the shards that this node serves, and which shards these are. `first` gives those of one shard.

@@ -10,6 +10,7 @@ use shardloom_control::{
     self as control, AccessTokens, ControlState, Erasures, Labels, Level, Restores, Secrets, Settings,
     WeigherState, WorkloadSecrets, WorkloadVersion,
 };
+use shardloom_objects::messages::History;
 use shardloom_protocol::admission::{Callers, HostName};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
@@ -268,11 +269,11 @@ impl View {
         (first ^ number).max(1)
     }
 
-    /// Whether a workload's state was deleted after a message was sent to it, whose sender knew the control log
-    /// up to `known`. That index counts in this log only since the last restore; older messages came with that.
+    /// Whether a workload's state was deleted after a message was sent to it, as [`History::is_deleted_since`] says.
     pub fn is_deleted_since(&self, workload: &str, origin: u64, known: u64) -> bool {
-        let restore = self.restores.ended.filter(|_| origin != self.origin());
-        self.erasures.last(workload) > restore.map_or(known, |(number, _)| number)
+        let history =
+            History { origin: self.origin(), restored: self.restores.ended.map(|(number, _)| number) };
+        history.is_deleted_since(self.erasures.last(workload), origin, known)
     }
 
     /// Takes over what the control log says of workloads, weights, settings and access.

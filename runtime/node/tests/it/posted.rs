@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use shardloom::server::messages::troubles::own_held;
 use shardloom::server::state::ShardState;
 use shardloom_objects::key_layout::OUTBOX;
-use shardloom_objects::messages::{Channel, GIVEN_UP, RETAINED, Sent, WAITING, encode};
+use shardloom_objects::messages::{Arrived, Channel, GIVEN_UP, RETAINED, Sent, WAITING, decode, encode, row};
 use shardloom_objects::timers::DUE;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::ids::{Epoch, Position, ShardId};
@@ -356,7 +356,7 @@ async fn held_up(world: &World, key: &str, shard_function: Value) {
     let manifest = json!({ "component": component, "limits": limits, "shard_function": shard_function });
     assert_eq!(client.admin("PUT", "/v1/workloads/other", manifest.to_string().as_bytes()).await.status, 200);
     call(&client, &key_of(world, 0), "send", &format!("other {key} note hello")).await;
-    until("it does not arrive", || !world.server(0).router.undelivered.held().is_empty()).await;
+    until("it does not arrive", || !world.server(0).router.undelivered.channels().holds().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -368,7 +368,7 @@ async fn what_does_not_arrive_is_told_by_every_node_and_ends_with_its_receivers_
     warns(&client, "raise its state_bytes").await;
     assert_eq!(client.admin("DELETE", "/v1/workloads/other?delete_state=true", b"").await.status, 200);
     until("it is gone", || {
-        rows(&world, "w", OUTBOX) == 0 && world.server(0).router.undelivered.held().is_empty()
+        rows(&world, "w", OUTBOX) == 0 && world.server(0).router.undelivered.channels().holds().is_empty()
     })
     .await;
 }
@@ -378,7 +378,7 @@ async fn messages_follow_their_keys_when_the_receivers_shard_function_is_removed
     let world = World::start(1).await;
     let client = world.client(0);
     held_up(&world, "t1:x", json!(client.upload(&guest("by-tenant")).await)).await;
-    let sent_to = world.server(0).router.undelivered.held().keys().next().unwrap().shard;
+    let sent_to = world.server(0).router.undelivered.channels().holds().keys().next().unwrap().shard;
     assert_ne!(sent_to, shard_of_str("t1:x", SHARDS));
     assert_eq!(deploy(&client, "other", "shard", &[]).await, 200);
     answers(&client, ("other", "t1:x"), "notes", "hello\n").await;
@@ -411,4 +411,79 @@ async fn all_that_a_faulty_version_has_refused_is_run_again_in_order_and_once() 
         assert_eq!(reply.json()["changed"], changed, "{}", reply.text());
     }
     answers(&client, ("w", "x"), "notes", "1\n2\n3\n").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_whose_key_gets_no_shard_holds_up_no_other_and_is_told() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    held_up(&world, "trap", Value::Null).await;
+    let mut keys = (0..).map(|number| format!("k{number}"));
+    let beside = keys.find(|key| shard_of_str(key, SHARDS) == shard_of_str("trap", SHARDS)).unwrap();
+    call(&client, &key_of(&world, 0), "send", &format!("other {beside} note behind")).await;
+    let (component, function) = (client.upload(&guest("posted")).await, guest("faulty-shard-function"));
+    let deploy_other = async |function: Value, state_bytes: u64| {
+        let limits = json!({ "state_bytes": state_bytes });
+        let manifest = json!({ "component": component, "limits": limits, "shard_function": function });
+        let reply = client.admin("PUT", "/v1/workloads/other", manifest.to_string().as_bytes()).await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    };
+    deploy_other(json!(client.upload(&function).await), 1 << 20).await;
+    answers(&client, ("other", &beside), "notes", "behind\n").await;
+    warns(&client, r#"gives the key \"trap\" no shard"#).await;
+    let metric = r#"message_channels_held{waits_for="deploy"} 1"#;
+    until("the metrics tell of it", || world.server(0).metrics.to_text().contains(metric)).await;
+    assert_eq!(rows(&world, "w", OUTBOX), 1);
+    assert_eq!(client.admin("DELETE", "/v1/workloads/other?delete_state=true", b"").await.status, 200);
+    until("it has ended with its receiver's state", || rows(&world, "w", OUTBOX) == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_cannot_be_read_hold_up_no_other_message_and_are_told() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    assert_eq!(deploy(&client, "w", "object", &[]).await, 200);
+    let channel = Channel { workload: "w", shard: shard_of_str("x", SHARDS), origin: 0 };
+    let sent = channel.row(MessageName::new(AllRules, Epoch(0), Position(0), 0));
+    call(&client, "x", "send", "- x note first").await;
+    answers(&client, ("w", "x"), "notes", "first\n").await;
+    let changes =
+        [sent, row(WAITING, "x", 0)].map(|key| Change { key, value: Some(Bytes::from_static(b"\x09")) });
+    let batch = WriteBatch {
+        request: 0,
+        workload: "w".into(),
+        changes: changes.into(),
+        reply: None,
+        idempotency: None,
+    };
+    world.state(channel.shard).write(&batch).await.unwrap();
+    call(&client, "x", "send", "- x note second").await;
+    answers(&client, ("w", "x"), "notes", "first\nsecond\n").await;
+    warns(&client, "a message is of a newer build; the others go on").await;
+    assert_eq!(listed(&client, "given_up=true").await[0]["trouble"], "a message is of a newer build");
+    assert_eq!(change(&client, "x", &json!(0), "drop").await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_that_has_not_run_says_what_it_waits_for() {
+    let world = World::start(2).await;
+    let client = world.client(0);
+    assert_eq!(deploy(&client, "w", "object", &[]).await, 200);
+    for method in ["refuse", "once", "note"] {
+        assert_eq!(client.send("POST", &format!("/v1/send/w/x?method={method}"), &[], b"").await.status, 202);
+    }
+    let waits = async |query| {
+        listed(&client, query).await.iter().map(|found| found["waits_for"].clone()).collect::<Value>()
+    };
+    let is_tried = |(_, row): &(Bytes, Bytes)| decode::<Arrived>(row).unwrap().trouble.is_some();
+    let waiting =
+        || world.state(shard_of_str("x", SHARDS)).scan("w", &[WAITING], Some(&[GIVEN_UP]), 1, 0).unwrap();
+    until("the second has failed", || waiting().iter().any(is_tried)).await;
+    assert_eq!(
+        (waits("").await, waits("given_up=true").await),
+        (json!(["date", "older"]), json!(["person"]))
+    );
+    assert_eq!(waits("after_key=x&after_number=1").await, json!(["older"]));
+    assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
+    assert_eq!(waits("").await, json!(["person", "person"]));
 }

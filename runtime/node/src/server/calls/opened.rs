@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use shardloom_host::{Setting, StateError, StateView};
 use shardloom_objects::expiry::{self, EXPIRY};
 use shardloom_objects::object::ObjectState;
+use shardloom_objects::outbox::Naming;
 use shardloom_objects::parts::{Parts, nameless, names_of};
 use shardloom_objects::unexpired::Unexpired;
 use shardloom_protocol::workload::StateScope;
@@ -121,6 +122,11 @@ impl Opened {
     /// (rule 28).
     pub async fn shared_rows(&self) -> MutexGuard<'_, SharedRows> {
         self.shared.lock().await
+    }
+
+    /// What the messages of the next batch are named by, for who has that leave.
+    pub fn naming(&self, view: &View) -> Naming {
+        Naming { epoch: self.epoch, last: self.state.last(), origin: view.origin() }
     }
 
     /// The numbers of waiting messages that clients have asked for, by their tickets.

@@ -8,9 +8,11 @@ use futures::future::join_all;
 use shardloom_api::messages::{Act, Acted, CHANGES_MAX, Change, ListQuery, Message as Shown, Messages};
 use shardloom_host::StateError;
 use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, of_row, row};
+use shardloom_objects::waits::Standing;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::messages::{MessageAct, MessageFound, MessageTurn, MessagesAsk, MessagesFound};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::waits::Wait;
 use shardloom_sharding::ids::NodeId;
 use tokio::time::Instant;
 
@@ -57,8 +59,23 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<M
     let ask =
         MessagesAsk { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
     let told = join_all(view.live_nodes().map(|node| find(server, node, &ask))).await;
-    let told = told.into_iter().flatten().map(|found| (found.messages, found.shards)).collect();
-    let page = pages::merged(&view, told, limit);
+    let told = view
+        .live_nodes()
+        .zip(told)
+        .filter_map(|(node, found)| found.map(|found| (node, found.messages, found.shards)));
+    let page = pages::merged(&view, told.collect(), limit);
+    // The page before has ended with a message for this key.
+    let mut key_before = ask.after.map(|(key, _)| key);
+    let shown = |(node, message): (NodeId, MessageFound)| {
+        let is_behind = key_before.replace(message.key.clone()).is_some_and(|key| key == message.key);
+        let standing = match message.trouble {
+            _ if ask.given_up => Standing::GivenUp,
+            Some(_) => Standing::Failed,
+            None if is_behind => Standing::Behind,
+            None => Standing::First,
+        };
+        shown(message, pages::circumstances(server, &view, name, node).of_message(standing))
+    };
     Ok(Messages {
         is_paused: view.paused.contains(name),
         more: page.more,
@@ -103,16 +120,19 @@ fn first(state: &dyn ShardState, ask: &MessagesAsk) -> Result<Vec<MessageFound>,
     let rows = state.scan(&ask.workload, &start, Some(&end), ask.limit, PAGE_BYTES)?;
     let found = rows.iter().filter_map(|(row, message)| Some((of_row(row)?, message)));
     let found = found.map(|((key, number), message)| {
-        let Arrived { from, method, body, trouble, .. } = decode(message)?;
-        Ok(MessageFound { key: key.to_owned(), number, from, method, body, trouble })
+        let (from, method, body, trouble) = match decode(message) {
+            Ok(Arrived { from, method, body, trouble, .. }) => (from, method, body, trouble),
+            Err(error) => (None, String::new(), message.clone(), Some(error.to_string())),
+        };
+        MessageFound { key: key.to_owned(), number, from, method, body, trouble }
     });
-    found.collect()
+    Ok(found.collect())
 }
 
-fn shown(message: MessageFound) -> Shown {
+fn shown(message: MessageFound, wait: Wait) -> Shown {
     let MessageFound { key, number, from, method, body, trouble } = message;
-    let (from_workload, from_key) = from.unzip();
-    Shown { key, number, from_workload, from_key, method, body: escaped(&body), trouble }
+    let ((from_workload, from_key), waits_for) = (from.unzip(), wait.name().into());
+    Shown { key, number, from_workload, from_key, method, body: escaped(&body), trouble, waits_for }
 }
 
 /// Has a message that was given up wait again, or removes one, in its key's turn.

@@ -20,7 +20,7 @@ use crate::server::view::View;
 /// How long a node may take to tell; `status` does without it then.
 const ANSWER_WAIT_MAX: Duration = Duration::from_millis(500);
 /// For how long messages may stay with their sender before that is told: longer than a shard takes to get its next owner.
-const HELD_UNTOLD_MAX: Duration = Duration::from_secs(3);
+const HELD_UNTOLD_MS_MAX: u64 = 3_000;
 /// The level of formats from which on nodes tell each other of those.
 const HELD_SINCE: Level = Level(9);
 
@@ -89,16 +89,17 @@ async fn told(server: &NodeServer, node: NodeId, request: PeerRequest) -> Option
 
 /// What stays with its senders on this node, with one reason for each two workloads.
 pub fn own_held(server: &NodeServer) -> Vec<HeldMessages> {
-    let (view, held) = (server.fabric.view(), server.router.undelivered.held());
+    let (view, undelivered) = (server.fabric.view(), &server.router.undelivered);
+    let (channels, now) = (undelivered.channels(), undelivered.now());
     let mut reasons = BTreeMap::new();
-    for (way, hold) in held.iter().filter(|(_, hold)| hold.since.elapsed() >= HELD_UNTOLD_MAX) {
+    for (way, hold) in channels.holds().iter().filter(|(_, hold)| now >= hold.since + HELD_UNTOLD_MS_MAX) {
         if view.workloads.contains_key(&*way.to) && view.map.owner(way.from.shard) == Some(view.this_node) {
-            reasons.insert((&*way.from.workload, &*way.to), &hold.reason);
+            reasons.insert((&*way.from.workload, &*way.to), &hold.why);
         }
     }
     reasons
         .into_iter()
-        .map(|((from, to), reason)| HeldMessages { from: from.into(), to: to.into(), reason: reason.clone() })
+        .map(|((from, to), why)| HeldMessages { from: from.into(), to: to.into(), reason: why.to_string() })
         .collect()
 }
 
@@ -107,7 +108,7 @@ pub async fn own(server: &NodeServer) -> Vec<MessageTrouble> {
     let view = server.fabric.view();
     let given_up = count_rows(server, &server.router.undelivered.given_up, GIVEN_UP);
     let missing: BTreeSet<String> =
-        server.router.undelivered.held().keys().map(|way| way.to.to_string()).collect();
+        server.router.undelivered.channels().holds().keys().map(|way| way.to.to_string()).collect();
     let missing = missing.into_iter().filter(|workload| !view.workloads.contains_key(workload));
     let missing = missing.map(|workload| MessageTrouble { workload, given_up: 0, is_missing: true });
     let given_up = given_up.into_iter().map(|(workload, given_up)| MessageTrouble {

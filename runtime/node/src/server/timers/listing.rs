@@ -9,6 +9,7 @@ use shardloom_api::timers::{Act, Acted, Change, ListQuery, Timer as Row, Timers}
 use shardloom_host::StateError;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{EXPIRING, GIVEN_UP, MESSAGES, Timer, TimerName};
+use shardloom_objects::waits::Circumstances;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_protocol::timers::{TimerAct, TimerFound, TimerTurn, TimersAsk, TimersFound};
@@ -57,8 +58,12 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<T
     let after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
     let ask = TimersAsk { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
     let told = join_all(view.live_nodes().map(|node| find(server, node, &ask))).await;
-    let told = told.into_iter().flatten().map(|found| (found.timers, found.shards)).collect();
-    let page = pages::merged(&view, told, limit);
+    let told = view
+        .live_nodes()
+        .zip(told)
+        .filter_map(|(node, found)| found.map(|found| (node, found.timers, found.shards)));
+    let page = pages::merged(&view, told.collect(), limit);
+    let shown = |(node, timer)| shown(timer, pages::circumstances(server, &view, name, node));
     Ok(Timers {
         is_paused: view.paused.contains(name),
         more: page.more,
@@ -124,7 +129,7 @@ fn first(state: &dyn ShardState, ask: &TimersAsk) -> Result<Vec<TimerFound>, Sta
     Ok(timers)
 }
 
-fn shown(timer: TimerFound) -> Row {
+fn shown(timer: TimerFound, circumstances: Circumstances) -> Row {
     let TimerFound { key, name, schedule, method, body, trouble } = timer;
     Row {
         key,
@@ -136,6 +141,7 @@ fn shown(timer: TimerFound) -> Row {
         tries: schedule.tries,
         given_up: schedule.given_up,
         trouble,
+        waits_for: circumstances.of_timer(&schedule).name().into(),
     }
 }
 

@@ -15,8 +15,9 @@ use shardloom_sharding::timers::Run;
 use super::dividing::write;
 use super::timer::{Tried, done, stored_request};
 use super::writing::{Changes, SharedChange};
-use super::{Ended, Job, Opened, ShardTask, Wrote, outcome, placed, trouble};
+use super::{Ended, Job, Opened, ShardTask, TaskContext, Wrote, outcome, placed};
 use crate::server::allow::{self, AllowedRun, Identity, Refusal, Way};
+use crate::server::calls::placing::shard_of;
 use crate::server::calls::shared_rows::WAITING_MAX;
 use crate::server::guests;
 use crate::server::problem::{Code, Problem};
@@ -34,7 +35,7 @@ impl ShardTask {
         (job, workload, opened): (&Job, &AllowedRun, &Opened),
         delivery: &Delivery,
     ) -> Ended {
-        if delivery.to_shard != self.shard {
+        if delivery.to_shard != self.shard || !has_all_keys(&self.context, workload, delivery).await {
             let words = "these messages belong to another shard by now";
             let problem = Problem::new(Code::Resharding, words).at(job.permit.epoch());
             let outcome = outcome::Outcome::Failed(problem);
@@ -108,7 +109,13 @@ impl ShardTask {
         };
         let written = write(&self.context, job, opened, changes, (at.1, &reply)).await;
         let written = self.unless_deleted(job, written);
-        self.ended(workload, written, Ok(Ok(reply)), at, opened.state.last())
+        self.ended(
+            workload,
+            written,
+            Ok(Ok(reply)),
+            at,
+            inbox::confirmed_after(AllRules, opened.state.last()),
+        )
     }
 
     /// Has the guest carry out the oldest message that waits for a key, and notes in the same batch what becomes of it.
@@ -121,18 +128,12 @@ impl ShardTask {
         let at = (job.permit.epoch(), workload.version);
         let (number, message) = match inbox::next(AllRules, &*opened.view, key) {
             Ok(Some(oldest)) => oldest,
-            // Somebody has removed it.
-            Ok(None) => {
-                let shared: SharedChange<'_> = Box::new(move |view, _| {
-                    Ok(inbox::next_turn(view, key, None, now)?.into_iter().collect())
-                });
+            Ok(None) | Err(_) => {
+                let shared: SharedChange<'_> =
+                    Box::new(move |view, shared| Ok(shared.count(view, inbox::pass_over(view, key, now)?)?));
                 let changes = Changes { shared: Some(shared), ..Changes::default() };
                 let written = write(&self.context, job, opened, changes, (at.1, &done())).await;
                 return self.ended(workload, written, Ok(Ok(done())), at, opened.state.last());
-            }
-            Err(error) => {
-                let outcome = trouble(error, job);
-                return Ended { outcome, wrote: Wrote::Nothing, upto: opened.state.last() };
             }
         };
         let request = request_of(workload, key, &message);
@@ -210,6 +211,18 @@ impl ShardTask {
         let written = self.unless_deleted(job, written);
         self.ended(workload, written, Ok(Ok(done())), at, opened.state.last())
     }
+}
+
+/// Whether all messages of a delivery are for keys of the shard that it goes to.
+async fn has_all_keys(context: &TaskContext, workload: &Workload, delivery: &Delivery) -> bool {
+    let view = context.fabric.view();
+    // What cannot be read is refused as it arrives.
+    for key in inbox::keys(delivery).unwrap_or_default() {
+        if shard_of(&context.guests, &view, workload, &key).await != Ok(delivery.to_shard) {
+            return false;
+        }
+    }
+    true
 }
 
 /// The word by which a client may ask for its message: nobody can guess it.

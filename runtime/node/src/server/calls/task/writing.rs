@@ -5,8 +5,9 @@ use shardloom_objects::expiring::with_expiry;
 use shardloom_objects::expiry::value_of;
 use shardloom_objects::timers::with_index;
 use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::protocol::rules::AllRules;
 
-use super::sending::{named, receivers};
+use super::sending::receivers;
 use super::submitting::{submit, to_log};
 use super::{GuestReply, Idempotent, Job, Opened, TaskContext, Wrote};
 use crate::server::calls::outcome::to_keep;
@@ -71,7 +72,7 @@ async fn write_shared(
         }
         *undelivered += receivers.len();
     }
-    let mut writes = named(context, opened, writes, receivers);
+    let mut writes = opened.naming(&context.fabric.view()).named(AllRules, writes, receivers);
     if let Some(change) = change {
         writes.extend(change(&*opened.view, shared)?);
     }
