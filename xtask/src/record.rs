@@ -2,12 +2,16 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use shardloom_compatibility::{UNDER_WAY, record, record_under_way, recordings};
 
 /// Record what a released build writes and answers; SHARDLOOM_BIN names its binary.
 #[derive(Args)]
 pub(crate) struct Record {
     /// The commit that it was built from.
     commit: String,
+    /// Record a cluster whose messages and timers have not run yet, in place of the other one.
+    #[arg(long)]
+    under_way: bool,
 }
 
 impl Record {
@@ -17,8 +21,12 @@ impl Record {
             "SHARDLOOM_BIN must name the binary that was built from {}",
             self.commit
         );
-        let into = shardloom_compatibility::recordings().join(&self.commit);
-        shardloom_compatibility::record(&into)?;
+        let into = recordings().join(&self.commit);
+        if self.under_way {
+            record_under_way(&into.join(UNDER_WAY))?
+        } else {
+            record(&into)?
+        }
         println!("{} has what this build has written and answered", into.display());
         Ok(())
     }

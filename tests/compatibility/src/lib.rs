@@ -7,12 +7,14 @@
 //! | `nodes.tar.gz` | the data directories of a cluster of three nodes that have ended well |
 //! | `backup.tar.gz` | a backup of it |
 //! | `exchanges.json` | requests, each with the reply of that build |
+//! | `under-way/` | nodes and backup of another cluster, whose messages and timers have not run yet |
 //!
-//! `cargo xtask record COMMIT` makes them, with the binary that `SHARDLOOM_BIN` names.
+//! `cargo xtask record COMMIT` makes them with the binary that `SHARDLOOM_BIN` names, the last with `--under-way`.
 
 mod exchange;
 mod record;
 mod tarball;
+mod under_way;
 
 use std::path::PathBuf;
 
@@ -22,6 +24,7 @@ use shardloom_harness::artefacts;
 pub use exchange::{Exchange, exchanges, missing};
 pub use record::{KEYS, WORKLOAD, record};
 pub use tarball::unpack;
+pub use under_way::{UNDER_WAY, carry_out, record_under_way};
 
 /// Where recordings are, each in a directory of its own.
 pub fn recordings() -> PathBuf {

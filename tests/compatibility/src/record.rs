@@ -14,7 +14,7 @@ use crate::tarball::pack;
 pub const WORKLOAD: &str = "counter";
 /// So many keys of it have a value: that of `key-N` is N.
 pub const KEYS: u64 = 40;
-const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 
 /// Has the binary under test make a cluster, write to it, back it up and answer, and keeps all of that in a directory.
 ///
@@ -41,11 +41,21 @@ pub fn record(into: &Path) -> Result<()> {
     cluster.cli(&["settings", "set", "move_rate=16MiB/s"])?;
     cluster.cli(&["token", "create", "--role", "reader", "--name", "dashboard"])?;
     cluster.wait_until_settled(shardloom_harness::cluster::READY_MAX)?;
-    let backup = cluster.directory().join("backup");
-    cluster.cli(&["backup", &backup.display().to_string()])?;
-    pack(cluster.directory(), &["backup".to_owned()], &into.join("backup.tar.gz"))?;
+    pack_backup(&cluster, into)?;
     let answered = exchanges(&cluster.url(0, ""), cluster.token())?;
     fs::write(into.join("exchanges.json"), serde_json::to_string_pretty(&answered)? + "\n")?;
+    pack_nodes(&mut cluster, into)
+}
+
+/// Makes a backup, and packs it.
+pub(crate) fn pack_backup(cluster: &Cluster, into: &Path) -> Result<()> {
+    let backup = cluster.directory().join("backup");
+    cluster.cli(&["backup", &backup.display().to_string()])?;
+    pack(cluster.directory(), &["backup".to_owned()], &into.join("backup.tar.gz"))
+}
+
+/// Ends the nodes, and packs their data.
+pub(crate) fn pack_nodes(cluster: &mut Cluster, into: &Path) -> Result<()> {
     for node in (0..NODES).rev() {
         cluster.terminate(node)?;
     }

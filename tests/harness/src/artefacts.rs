@@ -15,6 +15,8 @@ static OLDER_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::
 
 /// The level of formats that [`older_binary`] reads at most: that of the first release.
 pub const OLDER_LEVEL: u64 = 2;
+/// The same of the last release.
+pub const RELEASED_LEVEL: u64 = 8;
 /// The newest level of formats that [`binary`] reads.
 pub const NEWEST_LEVEL: u64 = LEVEL.0 as u64;
 
@@ -37,13 +39,22 @@ pub fn binary() -> Result<PathBuf> {
 pub fn older_binary() -> Result<PathBuf> {
     let found = OLDER_BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_OLDER_BIN") {
         Some(path) => Ok(path.into()),
-        None => held_back(&OLDER_LEVEL.to_string()).map_err(|error| format!("{error:#}")),
+        None => held_back(OLDER_LEVEL).map_err(|error| format!("{error:#}")),
     });
     found.clone().map_err(anyhow::Error::msg)
 }
 
+/// A binary of the last release: `SHARDLOOM_RELEASED_BIN`, else [`binary`] held to the level of that.
+///
+/// # Errors
+/// As [`older_binary`].
+pub fn released_binary() -> Result<PathBuf> {
+    std::env::var_os("SHARDLOOM_RELEASED_BIN")
+        .map_or_else(|| held_back(RELEASED_LEVEL), |path| Ok(path.into()))
+}
+
 /// A program that runs the binary as a build would that reads formats up to `level`.
-fn held_back(level: &str) -> Result<PathBuf> {
+fn held_back(level: u64) -> Result<PathBuf> {
     let binary = binary()?;
     let directory = binary.parent().context("the binary is in no directory")?;
     let script = format!(
@@ -53,7 +64,7 @@ fn held_back(level: &str) -> Result<PathBuf> {
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     file.write_all(script.as_bytes())?;
     file.as_file().set_permissions(Permissions::from_mode(0o755))?;
-    let path = directory.join("shardloom-older");
+    let path = directory.join(format!("shardloom-level-{level}"));
     // What a test started before goes on with the file that it has.
     file.into_temp_path().persist(&path)?;
     Ok(path)

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::artefacts;
 use crate::process::clean_environment;
@@ -30,5 +30,15 @@ impl CommandLine {
         command.env("SHARDLOOM_SERVER", self.servers.join(",")).env("SHARDLOOM_ADMIN_TOKEN", &self.token);
         command.args(words);
         Ok(command)
+    }
+
+    /// Runs a command, and returns what it printed.
+    ///
+    /// # Errors
+    /// If it ends with another code than 0; what it said is in the error.
+    pub fn run(&self, words: &[&str]) -> Result<String> {
+        let output = self.command(words)?.output()?;
+        ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }

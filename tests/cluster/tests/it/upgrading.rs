@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::cluster::{Cluster, END_MAX, check};
+use shardloom_harness::stored::StoredLoad;
 use shardloom_harness::{Options, artefacts};
 
 use steady::under_load;
@@ -209,6 +210,35 @@ fn nodes_that_are_killed_while_the_binary_is_replaced_cost_no_call_either() {
         })?;
         println!("{seen:?}");
         wait_for_newest_level(cluster)
+    });
+}
+
+#[test]
+fn messages_and_timers_count_once_while_nodes_change_to_this_build_and_back_to_the_last_release() {
+    let options =
+        || Ok(Options { binary: Some(artefacts::released_binary()?), shards: 16, ..Options::of(3)? });
+    check(options(), |cluster| {
+        wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
+        StoredLoad::deploy(cluster)?;
+        let load = StoredLoad { nodes: urls(cluster), clients: 2, name: "mixed".into() };
+        let released = cluster.node(0).binary.clone();
+        let ((), carried) = load.during(|| {
+            for (node, binary) in [(0, None), (1, None), (0, released), (2, None), (0, None)] {
+                cluster.terminate(node)?;
+                cluster.node_mut(node).binary = binary;
+                back(cluster, node)?;
+                cluster.wait("shards on every node", SOON, |cluster| {
+                    let nodes = cluster.status(node)?.nodes;
+                    ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
+                    Ok(())
+                })?;
+                cluster.wait_until_settled(SOON)?;
+            }
+            wait_for_newest_level(cluster)
+        })?;
+        println!("{carried:?}");
+        ensure!(carried.payments > 0, "nothing was paid");
+        Ok(())
     });
 }
 

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_compatibility::{Exchange, KEYS, WORKLOAD, builds, exchanges, missing, unpack};
+use shardloom_compatibility::{
+    Exchange, KEYS, UNDER_WAY, WORKLOAD, builds, carry_out, exchanges, missing, unpack,
+};
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
@@ -105,17 +107,37 @@ fn the_data_of_released_clusters_opens_whole_and_their_requests_are_answered_as_
 #[test]
 fn the_backups_of_released_clusters_are_restored_whole() {
     check(Options::of(1).map(|options| Options { shards: 16, ..options }), |cluster| {
-        with_each(|build| restore(cluster, build))
+        with_each(|build| restore_whole(cluster, build))
     });
 }
 
-fn restore(cluster: &Cluster, build: &Path) -> Result<()> {
+#[test]
+fn messages_and_timers_that_were_under_way_count_once_in_their_cluster_and_in_its_backup() -> Result<()> {
+    let recordings: Vec<PathBuf> =
+        builds()?.iter().map(|build| build.join(UNDER_WAY)).filter(|path| path.exists()).collect();
+    ensure!(!recordings.is_empty(), "there is no recording");
+    for recording in recordings {
+        let mut opened = Opened::of(&recording)?;
+        opened.wait()?;
+        let (servers, directory) = (vec![opened.url(0)], opened.directory.path().to_owned());
+        carry_out(&CommandLine { servers, token: opened.token.clone(), directory })?;
+        drop(opened);
+        check(Options::of(1).map(|options| Options { shards: 16, ..options }), |cluster| {
+            restore(cluster, &recording)?;
+            carry_out(&cluster.command_line())
+        });
+    }
+    Ok(())
+}
+
+fn restore(cluster: &Cluster, recording: &Path) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    unpack(&build.join("backup.tar.gz"), directory.path())?;
-    let backup: PathBuf = directory.path().join("backup");
-    let command_line: CommandLine = cluster.command_line();
-    let restored = command_line.command(&["restore", &backup.display().to_string()])?.output()?;
-    ensure!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    unpack(&recording.join("backup.tar.gz"), directory.path())?;
+    cluster.cli(&["restore", &directory.path().join("backup").display().to_string()]).map(drop)
+}
+
+fn restore_whole(cluster: &Cluster, build: &Path) -> Result<()> {
+    restore(cluster, build)?;
     has_all(|key| Ok(cluster.call(0, WORKLOAD, key, "get", b"")?.good()?.text()))?;
     let kept = cluster.call(0, "kv", "key-1", "get", b"")?.good()?.text();
     ensure!(kept == "a value", "kv has {kept:?}");
