@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::tool::run;
+use crate::tool::compile_library;
 
 /// The library's source.
 const SOURCE: &str = include_str!("failing_sync.c");
@@ -23,12 +23,8 @@ impl FailingSync {
     /// # Errors
     /// If the machine has no C compiler.
     pub fn compile(directory: &Path) -> Result<Self> {
-        let made =
-            Self { library: directory.join("failing-sync.so"), trigger: directory.join("fsync-fails") };
-        let source = directory.join("failing-sync.c");
-        fs::write(&source, SOURCE).context("the source of the library")?;
-        let (source, library) = (source.to_string_lossy(), made.library.to_string_lossy());
-        run("cc", &["-shared", "-fPIC", "-O2", "-Wall", "-Werror", "-o", &library, &source])?;
+        let made = Self::in_directory(directory);
+        compile_library(SOURCE, &made.library)?;
         Ok(made)
     }
 

@@ -1,7 +1,8 @@
-//! What befalls a cluster beyond signals: its network, its disks, its power, its files. Each strikes under load, and is healed.
+//! What befalls a cluster beyond signals: its network, its disks, its power, its files, its clocks. Each strikes under load, and is healed.
 //!
 //! It is the same for the tests, which strike each once, and for `cargo xtask faults`, which strikes again and again.
 
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -19,6 +20,7 @@ use crate::options::Options;
 use crate::power;
 use crate::sites::{self, Sites};
 use crate::wait::until;
+use crate::wrong_clock::WrongClock;
 
 /// How much is lost on a bad network.
 const LOSS_PERCENT: u8 = 10;
@@ -28,6 +30,9 @@ const DISK_BYTES: u64 = 256 << 20;
 const DISK_MARKS: &str = "limits.disk_low_bytes=67108864,limits.disk_high_bytes=100663296";
 /// How long the others may take until they serve what a node served, on a machine that does much else.
 const TAKE_OVER_MAX: Duration = Duration::from_secs(40);
+/// By how many seconds a clock is ahead, one after another, and for how long each.
+const CLOCK_STEPS: [i64; 4] = [3, -7_200, -3, 7_200];
+const CLOCK_STEP_LASTS: Duration = Duration::from_secs(2);
 /// The documented exit code of a node whose write or fdatasync failed.
 const EXIT_DISK_FAILED: i32 = 74;
 
@@ -52,6 +57,8 @@ pub enum Fault {
     FullDisk,
     /// All nodes lose their power at one instant.
     PowerCut,
+    /// The wall clock of the victim steps back and forth, by seconds and by hours.
+    ClockSteps,
     /// The victim is killed, and its files are damaged.
     Damaged(Damage),
 }
@@ -63,7 +70,7 @@ impl Fault {
             Self::CutOff | Self::Mute | Self::Deaf | Self::TwoApart | Self::TwoSites | Self::Loss => {
                 &[Means::Namespaces]
             }
-            Self::FailedSync => &[Means::Compiler],
+            Self::FailedSync | Self::ClockSteps => &[Means::Compiler],
             Self::FullDisk => &[Means::Tmpfs],
             Self::PowerCut => &[Means::Images],
             Self::Damaged(_) => &[],
@@ -85,7 +92,7 @@ impl Fault {
             }
             Self::FullDisk => on_small_disks(options, Disks::Tmpfs { bytes: DISK_BYTES }),
             Self::PowerCut => on_small_disks(options, Disks::Images { bytes: DISK_BYTES }),
-            Self::FailedSync | Self::Damaged(_) => options,
+            Self::FailedSync | Self::ClockSteps | Self::Damaged(_) => options,
         })
     }
 
@@ -111,10 +118,15 @@ impl Fault {
     /// # Errors
     /// If a step fails.
     pub fn prepare(self, cluster: &mut Cluster, victim: usize) -> Result<()> {
-        if self == Self::FailedSync {
-            let sync = FailingSync::compile(cluster.directory())?;
+        let environment = match self {
+            Self::FailedSync => FailingSync::compile(cluster.directory())?.environment(),
+            Self::ClockSteps => WrongClock::of(cluster.node(victim)).environment(cluster.directory())?,
+            _ => return Ok(()),
+        };
+        // One that has it already may be the leader, and stays so.
+        if cluster.node(victim).environment != environment {
             cluster.terminate(victim)?;
-            cluster.node_mut(victim).environment = sync.environment();
+            cluster.node_mut(victim).environment = environment;
             cluster.restart(victim)?;
         }
         Ok(())
@@ -156,6 +168,7 @@ impl Fault {
                 power::cut(cluster)?;
                 Vec::new()
             }
+            Self::ClockSteps => return step_clock(cluster, victim, seed),
             Self::Damaged(damage) => {
                 cluster.kill(victim)?;
                 taken_over(cluster, others[0], &id)?;
@@ -191,10 +204,23 @@ impl Fault {
                 fullness::empty(&cluster.node(victim).data())
             }
             Self::PowerCut => (0..cluster.size()).try_for_each(|index| cluster.restart(index)),
+            Self::ClockSteps => WrongClock::of(cluster.node(victim)).set_ahead(0),
             // It comes back by itself, whatever it has lost.
             Self::Damaged(_) => cluster.restart(victim),
         }
     }
+}
+
+/// Has a node's clock take all its steps, from the one that the seed picks, and stay wrong by the last.
+fn step_clock(cluster: &Cluster, victim: usize, seed: u64) -> Result<String> {
+    let (clock, mut steps) = (WrongClock::of(cluster.node(victim)), CLOCK_STEPS);
+    steps.rotate_left(seed as usize % CLOCK_STEPS.len());
+    let role = if cluster.leader()? == victim { "the leader" } else { "a follower" };
+    for seconds in steps {
+        clock.set_ahead(seconds)?;
+        thread::sleep(CLOCK_STEP_LASTS);
+    }
+    Ok(format!("the clock of {role} was ahead by {steps:?} s"))
 }
 
 /// Nodes know how large their disks are, or they would count as full from the start.

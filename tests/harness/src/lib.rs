@@ -14,7 +14,7 @@
 //! - [`history`]: what clients were told, and whether one correct object can have said it.
 //! - [`shared`]: objects that all clients write and read, judged by their histories.
 //! - [`bank`]: money that is moved, and the books of it.
-//! - [`stored`]: messages and timers, each of which counts once.
+//! - [`stored`]: messages and timers, each of which counts once; `payments`: their books.
 //! - [`proxy`]: nginx, HAProxy and Caddy.
 //! - [`random`]: chance from a seed.
 //! - [`raw`]: bytes on a socket, for requests that no proper client sends.
@@ -29,6 +29,7 @@
 //! - [`mount`]: file systems of a node's own.
 //! - [`power`]: all nodes cut off from their power at one instant.
 //! - [`failing_sync`]: a node whose fdatasync fails.
+//! - [`wrong_clock`]: a node whose clock steps.
 //! - [`fullness`]: a disk that is filled and emptied again.
 //! - [`damage`]: damage to the files of a node that does not run.
 //! - `orphans`: what a harness left that was killed.
@@ -58,6 +59,7 @@ mod operated;
 pub mod options;
 mod orphans;
 pub mod outside;
+mod payments;
 pub mod power;
 pub mod process;
 pub mod proxy;
@@ -72,6 +74,7 @@ pub mod sums;
 pub mod tool;
 pub mod wait;
 pub mod witness;
+pub mod wrong_clock;
 
 pub use cluster::{Cluster, Options};
 pub use http::{Http, Reply};

@@ -1,8 +1,8 @@
 //! Calls that the state itself holds, while something happens to the nodes: money that is sent by messages, lines that arrive in
-//! order, and counters that timers raise. Each must count once.
+//! order, and counters that timers raise, after a pause and at once. Each must count once.
 //!
-//! What a client asks for carries an idempotency key, and is asked again through the next node until it has an answer. So in the end
-//! the clients know what each key must hold.
+//! Lines and timers are asked for with an idempotency key, and again through the next node until there is an answer. So in the end
+//! the clients know what each key must hold. Payments have none.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,6 +12,8 @@ use anyhow::{Result, anyhow, bail, ensure};
 
 use crate::cluster::Cluster;
 use crate::http::{Http, Reply};
+use crate::payments::{ACCOUNTS, Books};
+use crate::random::Random;
 use crate::shared::attempt::{Attempt, End};
 use crate::until;
 
@@ -21,6 +23,9 @@ const TIMED: &str = "timed";
 /// How often each client's timer sets itself again, and after how many milliseconds.
 const RUNS: u32 = 60;
 const PAUSE_MS: u32 = 100;
+/// How often a timer sets itself again without a pause, and with which of its lines a client begins another such one.
+const RUNS_AT_ONCE: u32 = 20;
+const LINES_PER_CHAIN: u64 = 10;
 /// How long a node is given for a call, before the next one is asked.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a call is made again, and how long all may take to be carried out in the end.
@@ -41,7 +46,7 @@ pub struct StoredLoad {
 /// What was carried out in the end: all of it once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Carried {
-    /// Messages that move money.
+    /// Payments that were answered.
     pub payments: u64,
     /// Messages that must arrive in order.
     pub lines: u64,
@@ -50,12 +55,15 @@ pub struct Carried {
 }
 
 impl StoredLoad {
+    /// What the load calls.
+    pub const WORKLOADS: [&str; 2] = [POSTED, TIMED];
+
     /// Deploys what the load calls.
     ///
     /// # Errors
     /// A deploy is refused, as long as the cluster writes older formats.
     pub fn deploy(cluster: &Cluster) -> Result<()> {
-        [POSTED, TIMED]
+        Self::WORKLOADS
             .iter()
             .try_for_each(|guest| cluster.deploy(guest, guest, &["--state-scope", "object"]))
     }
@@ -77,32 +85,43 @@ impl StoredLoad {
             done.store(true, Ordering::Relaxed);
             let sent =
                 clients.into_iter().map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?);
-            Ok::<_, anyhow::Error>((acted?, sent.collect::<Result<Vec<u64>>>()?))
+            Ok::<_, anyhow::Error>((acted?, sent.collect::<Result<Vec<(u64, Books)>>>()?))
         })?;
-        until("all messages and timers to be carried out", AGAIN_MAX, || self.agree(&sent))?;
-        let messages = sent.iter().sum();
-        let runs = self.clients as u64 * u64::from(RUNS);
-        Ok((acted, Carried { payments: messages, lines: messages, runs }))
+        let (lines, mut books): (Vec<u64>, _) =
+            (sent.iter().map(|(lines, _)| *lines).collect(), Books::default());
+        sent.iter().for_each(|(_, of_client)| books.join(of_client));
+        until("all messages and timers to be carried out", AGAIN_MAX, || self.agree(&lines, &books))?;
+        let runs = |lines: &u64| u64::from(RUNS) + lines / LINES_PER_CHAIN * u64::from(RUNS_AT_ONCE);
+        let runs = lines.iter().map(runs).sum();
+        Ok((acted, Carried { payments: books.answered, lines: lines.iter().sum(), runs }))
     }
 
     /// Holds what the keys keep against what each client has sent.
-    fn agree(&self, sent: &[u64]) -> Result<()> {
-        for (number, count) in sent.iter().enumerate() {
-            let mut client = Client::new(self, number);
-            let before = sent[(number + self.clients - 1) % self.clients];
-            let balance: i64 = client.read(POSTED, &self.account(number), "get")?.text().parse()?;
-            let wanted = before as i64 - *count as i64;
-            ensure!(balance == wanted, "{} holds {balance}, and must hold {wanted}", self.account(number));
-            let notes = client.read(POSTED, &self.end(number), "notes")?.text();
-            in_order(&notes, *count)?;
-            let runs = client.read(TIMED, &self.account(number), "get")?.text();
-            ensure!(runs == RUNS.to_string(), "a timer has run {runs} times, and must {RUNS} times");
+    fn agree(&self, lines: &[u64], books: &Books) -> Result<()> {
+        let mut client = Client::new(self, 0);
+        let balance = |account| Ok(client.read(POSTED, &self.account(account), "get")?.text().parse()?);
+        books.agree(&(0..ACCOUNTS).map(balance).collect::<Result<Vec<i64>>>()?)?;
+        for (number, count) in lines.iter().enumerate() {
+            in_order(&client.read(POSTED, &self.end(number), "notes")?.text(), *count)?;
+            for chain in 0..=count / LINES_PER_CHAIN {
+                let (key, wanted) = (self.chain(number, chain), if chain == 0 { RUNS } else { RUNS_AT_ONCE });
+                let runs = client.read(TIMED, &key, "get")?.text();
+                ensure!(
+                    runs == wanted.to_string(),
+                    "the timer of {key} has run {runs} times, and must {wanted} times"
+                );
+            }
         }
         Ok(())
     }
 
     fn account(&self, number: usize) -> String {
-        format!("{}-{}", self.name, number % self.clients)
+        format!("{}-{number}", self.name)
+    }
+
+    /// The key of a client's timer: the first one has pauses.
+    fn chain(&self, number: usize, chain: u64) -> String {
+        format!("{}-{chain}", self.account(number))
     }
 
     /// Where the lines of a client arrive.
@@ -134,20 +153,47 @@ impl<'a> Client<'a> {
         Self { load, number, http: Http::with_connections(1), turn: number }
     }
 
-    /// Pays the next client 1, and sends a line, again and again; says how often.
-    fn send_until(mut self, done: &AtomicBool) -> Result<u64> {
+    /// Pays 1 from one account to another and sends a line, again and again, and sets timers; says how many lines, and
+    /// what it was told of the payments.
+    fn send_until(mut self, done: &AtomicBool) -> Result<(u64, Books)> {
         let (account, end) = (self.load.account(self.number), self.load.end(self.number));
-        let chain = format!("again +{PAUSE_MS} again {PAUSE_MS} {RUNS}");
-        self.write(TIMED, &account, ("set", &chain), "timer")?;
-        let payment = format!("{} 1", self.load.account(self.number + 1));
-        let mut sent = 0;
+        let (mut sent, mut books, mut random) = (0, Books::default(), Random::new(0, self.number as u64));
+        self.begin_chain(0, (PAUSE_MS, RUNS))?;
         while !done.load(Ordering::Relaxed) {
             sent += 1;
-            self.write(POSTED, &account, ("pay", &payment), &format!("pay-{sent}"))?;
+            let accounts = (random.below(ACCOUNTS), random.below(ACCOUNTS));
+            books.note(accounts, &self.pay(accounts));
             self.write(POSTED, &account, ("send", &format!("- {end} note {sent}")), &format!("line-{sent}"))?;
+            if sent % LINES_PER_CHAIN == 0 {
+                self.begin_chain(sent / LINES_PER_CHAIN, (0, RUNS_AT_ONCE))?;
+            }
             thread::sleep(REST);
         }
-        Ok(sent)
+        Ok((sent, books))
+    }
+
+    fn pay(&mut self, (from, to): (usize, usize)) -> End {
+        let (key, body) = (self.load.account(from), format!("{} 1", self.load.account(to)));
+        let (method, body) = ("pay", body.as_bytes());
+        self.send(&Attempt {
+            workload: POSTED,
+            key: &key,
+            method,
+            body,
+            idempotency: None,
+            patience: PATIENCE,
+        })
+    }
+
+    fn begin_chain(&mut self, chain: u64, (pause_ms, runs): (u32, u32)) -> Result<()> {
+        let timer = format!("again +{pause_ms} again {pause_ms} {runs}");
+        self.write(TIMED, &self.load.chain(self.number, chain), ("set", &timer), "timer")
+    }
+
+    /// Sends a call to the next node.
+    fn send(&mut self, attempt: &Attempt<'_>) -> End {
+        self.turn += 1;
+        attempt.send(&self.http, &self.load.nodes[self.turn % self.load.nodes.len()])
     }
 
     fn write(&mut self, workload: &str, key: &str, (method, body): (&str, &str), name: &str) -> Result<()> {
@@ -171,9 +217,7 @@ impl<'a> Client<'a> {
             Attempt { workload, key, method, body: body.as_bytes(), idempotency, patience: PATIENCE };
         let begun = Instant::now();
         loop {
-            self.turn += 1;
-            let node = &self.load.nodes[self.turn % self.load.nodes.len()];
-            let words = match attempt.send(&self.http, node) {
+            let words = match self.send(&attempt) {
                 End::Answered(reply) => return reply.good(),
                 End::NotExecuted(words) | End::Unknown(words) => words,
             };

@@ -1,6 +1,7 @@
 //! Programs of the system that make networks and file systems.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -32,4 +33,12 @@ pub(crate) fn run_with(program: &str, words: &[&str], input: &str) -> Result<Str
     let said = String::from_utf8(output.stdout);
     ensure!(said.is_ok(), "`{program}` printed something that is not UTF-8");
     Ok(said.unwrap_or_default())
+}
+
+/// Compiles C into a library that can be preloaded.
+pub(crate) fn compile_library(source: &str, library: &Path) -> Result<()> {
+    let file = library.with_extension("c");
+    std::fs::write(&file, source).context("the source of the library")?;
+    let (file, library) = (file.to_string_lossy(), library.to_string_lossy());
+    run("cc", &["-shared", "-fPIC", "-O2", "-Wall", "-Werror", "-o", &library, &file]).map(drop)
 }

@@ -59,6 +59,8 @@ pub(super) enum Kind {
     FullDisk,
     /// All nodes lose their power at one instant.
     PowerCut,
+    /// The wall clock of a node steps back and forth, by seconds and by hours.
+    ClockSteps,
     /// kill -9, and the last bytes of the write-ahead log are lost.
     TornTail,
     /// kill -9, and the newest file of the write-ahead log ends too soon.
@@ -78,7 +80,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) const ALL: [Kind; 25] = [
+    pub(super) const ALL: [Kind; 26] = [
         Kind::KillOwner,
         Kind::KillLeader,
         Kind::KillBoth,
@@ -96,6 +98,7 @@ impl Kind {
         Kind::FailedSync,
         Kind::FullDisk,
         Kind::PowerCut,
+        Kind::ClockSteps,
         Kind::TornTail,
         Kind::CutShort,
         Kind::Garbage,
@@ -122,6 +125,7 @@ impl Kind {
             Kind::TwoApart => (0..nodes).filter(|index| *index != leader).collect(),
             Kind::TwoSites => Sites::of(cluster)?.smaller,
             Kind::Loss => Vec::new(),
+            Kind::ClockSteps if turn.is_multiple_of(2) => vec![leader],
             _ => vec![other],
         })
     }
@@ -146,6 +150,7 @@ impl Kind {
             Kind::FailedSync => Fault::FailedSync,
             Kind::FullDisk => Fault::FullDisk,
             Kind::PowerCut => Fault::PowerCut,
+            Kind::ClockSteps => Fault::ClockSteps,
             Kind::TornTail => Fault::Damaged(Damage::TornTail),
             Kind::CutShort => Fault::Damaged(Damage::CutShort),
             Kind::Garbage => Fault::Damaged(Damage::Garbage),

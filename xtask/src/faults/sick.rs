@@ -1,4 +1,4 @@
-//! The kinds beyond signals: the network, the disks, the power, the files of a node. The harness knows how each is done and healed.
+//! The kinds beyond signals: the network, the disks, the power, the clock, the files of a node. The harness knows how each is done and healed.
 
 use std::thread;
 use std::time::Duration;

@@ -7,6 +7,7 @@ use std::thread;
 use anyhow::{Result, anyhow};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::shared::SharedLoad;
+use shardloom_harness::stored::StoredLoad;
 
 use super::operator::{self, Operator};
 use super::terminal::{Said, Terminal};
@@ -39,9 +40,10 @@ impl Staff {
     /// As `act`, or somebody has found that a promise was broken.
     pub(super) fn beside(self, act: impl FnOnce() -> Result<()>) -> Result<Done> {
         let Staff { operator, terminals } = self;
+        let workloads = [&SharedLoad::WORKLOADS[..], &StoredLoad::WORKLOADS].concat();
         let end = &AtomicBool::new(false);
         thread::scope(|scope| {
-            let work = scope.spawn(|| operator.work_on(&SharedLoad::WORKLOADS, end));
+            let work = scope.spawn(|| operator.work_on(&workloads, end));
             let terminals: Vec<_> =
                 terminals.into_iter().map(|terminal| scope.spawn(|| terminal.work_on(end))).collect();
             let acted = act();

@@ -10,6 +10,7 @@ use shardloom_harness::damage::Damage;
 use shardloom_harness::failing_sync::FailingSync;
 use shardloom_harness::fault::Fault;
 use shardloom_harness::load::{Load, Tally};
+use shardloom_harness::wrong_clock::WrongClock;
 
 use crate::upgrading::wait_for_newest_level;
 
@@ -138,6 +139,25 @@ fn a_node_that_is_ended_while_fdatasync_fails_has_an_exit_code() {
         let status = cluster.node_mut(0).terminate(END_MAX)?;
         ensure!(matches!(status.code(), Some(0 | 74)), "{status}");
         Ok(())
+    });
+}
+
+#[test]
+fn a_clock_that_steps_is_told_of_and_costs_the_clients_of_the_others_no_call() {
+    let fault = Fault::ClockSteps;
+    if !fault.is_possible() {
+        return;
+    }
+    check(Options::of(3), |cluster| {
+        cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
+        survive(cluster, Victim::Follower, fault)?;
+        let victim = (0..cluster.size()).find(|node| !cluster.node(*node).environment.is_empty());
+        WrongClock::of(cluster.node(victim.context("no node has the clock")?)).set_ahead(7_200)?;
+        cluster.wait("a warning", WHOLE_MAX, |cluster| {
+            let status = cluster.cli(&["status"])?;
+            ensure!(status.contains("the clock of node"), "{status}");
+            Ok(())
+        })
     });
 }
 
