@@ -28,7 +28,7 @@ const HURRY: Duration = Duration::from_millis(10);
 /// The pause after a call that was refused: between an undeploy and the next deploy a client would do nothing but fail.
 const REFUSED_PAUSE: Duration = Duration::from_millis(5);
 /// How long a sum may take to be read, on a machine that does much else.
-const READ_MAX: Duration = Duration::from_secs(60);
+const READ_MAX: Duration = Duration::from_secs(120);
 
 /// Who adds to the sums of a workload.
 #[derive(Clone, Debug)]

@@ -30,6 +30,7 @@ pub(super) struct Operator {
     nodes: Vec<String>,
     token: String,
     random: Random,
+    may_drain: bool,
     done: Done,
 }
 
@@ -51,7 +52,19 @@ impl Operator {
     pub(super) fn new(cluster: &Cluster, seed: u64) -> Self {
         let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
         let random = Random::new(seed, OPERATOR);
-        Self { http: Http::new(), nodes, token: cluster.token().to_owned(), random, done: Done::default() }
+        Self {
+            http: Http::new(),
+            nodes,
+            token: cluster.token().to_owned(),
+            random,
+            may_drain: true,
+            done: Done::default(),
+        }
+    }
+
+    /// The same, who leaves the nodes alone.
+    pub(super) fn without_drains(self) -> Self {
+        Self { may_drain: false, ..self }
     }
 
     /// Drains one node after another, and takes it back: so shards move all the time.
@@ -76,7 +89,7 @@ impl Operator {
             }
             let workload = *self.random.pick(workloads);
             let outcome = match self.random.below(6) {
-                0 => {
+                0 if self.may_drain => {
                     self.drain(end)?;
                     Ok(())
                 }

@@ -63,11 +63,11 @@ pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
     cluster.wait("those with messages and timers", BACK_MAX, StoredLoad::deploy)
 }
 
-/// Has nobody quarantined for what is done to it again and again.
+/// Has nobody quarantined for what is done to it again and again, and no shard rest where a weigher has put it.
 pub(super) fn spare(cluster: &Cluster) -> Result<()> {
     // Refused until the leader has raised the level of formats, some seconds after the start.
     cluster.wait("no quarantine", BACK_MAX, |cluster| {
-        cluster.cli(&["settings", "set", "flap_limit=0"]).map(drop)
+        cluster.cli(&["settings", "set", "flap_limit=0", "cool_down=0s"]).map(drop)
     })
 }
 
@@ -100,7 +100,7 @@ impl Run {
         let stored = Some(stored).filter(|_| !self.upgraded);
         let shared = SharedLoad { steady, hurt, clients, seed: self.seed, name, made: AtomicU64::new(0) };
         let mut done = String::new();
-        let staff = self.operated.then(|| Staff::new(cluster, self.seed)).transpose()?;
+        let staff = self.operated.then(|| Staff::new(cluster, self.kind, self.seed)).transpose()?;
         let load = || {
             own.during(|| {
                 shared.during(|| {

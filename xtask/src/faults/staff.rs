@@ -9,6 +9,7 @@ use shardloom_harness::cluster::Cluster;
 use shardloom_harness::shared::SharedLoad;
 use shardloom_harness::stored::StoredLoad;
 
+use super::kinds::Kind;
 use super::operator::{self, Operator};
 use super::terminal::{Said, Terminal};
 
@@ -29,9 +30,12 @@ pub(super) struct Done {
 }
 
 impl Staff {
-    pub(super) fn new(cluster: &Cluster, seed: u64) -> Result<Self> {
+    pub(super) fn new(cluster: &Cluster, kind: Kind, seed: u64) -> Result<Self> {
         let terminals = (1..=TERMINALS).map(|number| Terminal::new(cluster, number, seed));
-        Ok(Self { operator: Operator::new(cluster, seed), terminals: terminals.collect::<Result<_>>()? })
+        let operator = Operator::new(cluster, seed);
+        // A drain changes the voters, and with them which site is the smaller one.
+        let operator = if kind == Kind::TwoSites { operator.without_drains() } else { operator };
+        Ok(Self { operator, terminals: terminals.collect::<Result<_>>()? })
     }
 
     /// Works for as long as `act` takes.
@@ -48,12 +52,13 @@ impl Staff {
                 terminals.into_iter().map(|terminal| scope.spawn(|| terminal.work_on(end))).collect();
             let acted = act();
             end.store(true, Ordering::Relaxed);
+            // What the others have found may follow from it: a fault that was not healed, say.
+            acted?;
             let operator = work.join().map_err(|_| anyhow!("the operator panicked"))?;
             let mut said = Said::default();
             for terminal in terminals {
                 said.join(terminal.join().map_err(|_| anyhow!("a terminal panicked"))??);
             }
-            acted?;
             Ok(Done { operator: operator?, said })
         })
     }
