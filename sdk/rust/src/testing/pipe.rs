@@ -35,7 +35,7 @@ pub(super) struct Pipe {
     process: Child,
     asked: Asked,
     answers: BufReader<Answers>,
-    /// Why no line is sent any more: a late answer would be taken for that of the next one.
+    /// Why a line got no answer. Later lines fail with it: a late answer would be taken for theirs.
     trouble: Option<&'static str>,
 }
 
