@@ -38,7 +38,10 @@ pub enum Held {
     #[error("a restore is under way")]
     Restoring,
     /// The receiver's shard function gives a key no shard.
-    #[error("its shard function gives the key {key:?} no shard ({why}): deploy it with one that does")]
+    #[error(
+        "its shard function gives the key {key:?} no shard ({why}); the others go on. While it keeps nothing it can be \
+             deployed with another function; else these end with `undeploy --delete-state` alone"
+    )]
     NoShard {
         /// The first such key.
         key: String,
@@ -46,7 +49,7 @@ pub enum Held {
         why: String,
     },
     /// The row of a message cannot be read.
-    #[error("{0}; the others go on")]
+    #[error("{0}; the others go on. Upgrade the node that owns the sender's shard")]
     Unreadable(String),
     /// The receiver, or a disk, has no room.
     #[error("{0}")]
