@@ -9,12 +9,17 @@ use futures::future::BoxFuture;
 use shardloom_cluster::shards::state::Earlier;
 use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::{replies, rows};
-use shardloom_protocol::batch::WriteBatch;
+use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::{Position, Tail};
 use tokio::sync::watch;
 
 use shardloom_objects::parts::{is_value, names_of, whole};
+
+/// Writes as the log takes them.
+pub(super) fn to_log(writes: Vec<Write>) -> Vec<Change> {
+    writes.into_iter().map(|Write { key, value }| Change { key, value }).collect()
+}
 
 /// Whether something may be written, by where the newest write stands ([`ShardState::last`]). It must not
 /// wait.

@@ -10,7 +10,6 @@ use shardloom_objects::channels::{Held, Progress, Way};
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::outbox::{self, ASIDE, Naming, Parcel};
 use shardloom_objects::turns::Place;
-use shardloom_protocol::batch::Change;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
@@ -25,7 +24,7 @@ use crate::server::calls::trip::Taken;
 use crate::server::node_server::NodeServer;
 use crate::server::problem::Code;
 use crate::server::restored_rows::batch;
-use crate::server::state::NotWritten;
+use crate::server::state::{NotWritten, to_log};
 use crate::server::view::View;
 
 /// How long a delivery may take before it is made again.
@@ -56,7 +55,7 @@ pub async fn deliver(server: &NodeServer, way: &Way) -> Result<Progress, Held> {
             return write(server, &opened, &way.from, moved).await.map(|()| Progress::Made);
         }
         if way.shard != ASIDE {
-            hand_over(server, &view, way, &parcel).await?;
+            send(server, &view, way, &parcel).await?;
             let (writes, progress) = parcel.confirmed(view.origin(), is_backup_made(server))?;
             return write(server, &opened, &way.from, |_| Ok(writes)).await.map(|()| progress);
         }
@@ -130,7 +129,7 @@ async fn shards(
 }
 
 /// Sends a parcel to the owner of its shard, and waits until it is committed there.
-async fn hand_over(server: &NodeServer, view: &View, way: &Way, parcel: &Parcel) -> Result<(), Held> {
+async fn send(server: &NodeServer, view: &View, way: &Way, parcel: &Parcel) -> Result<(), Held> {
     let open = server.router.begin();
     let request = GuestRequest {
         key: parcel.keys().flatten().next().unwrap_or_default().to_owned(),
@@ -169,10 +168,7 @@ async fn write(
     let sent = writes.iter().filter(|write| write.key.first() == Some(&OUTBOX));
     let more: isize = sent.map(|write| if write.value.is_some() { 1 } else { -1 }).sum();
     let undelivered = shared.undelivered(&*opened.view)?;
-    let batch = batch(
-        &opened.namespace,
-        writes.into_iter().map(|Write { key, value }| Change { key, value }).collect(),
-    );
+    let batch = batch(&opened.namespace, to_log(writes));
     opened.state.write(&batch).await.map_err(not_written)?;
     *undelivered = undelivered.saturating_add_signed(more);
     server.router.undelivered.follow(place.shard, &place.workload, &batch.changes);

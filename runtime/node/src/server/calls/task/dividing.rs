@@ -10,10 +10,10 @@ use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::timeout_at;
 
-use super::submitting::{submit, to_log};
+use super::submitting::submit;
 use super::writing::{Changes, write_undivided};
 use super::{GuestReply, Job, Opened, TaskContext, Wrote};
-use crate::server::state::NotWritten;
+use crate::server::state::{NotWritten, to_log};
 
 /// Writes what a call has changed, with its reply.
 pub(super) async fn write(

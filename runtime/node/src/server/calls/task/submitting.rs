@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::SetMovable;
-use shardloom_host::Write;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use tokio::time::timeout_at;
 
@@ -25,10 +24,6 @@ fn is_misplaced(job: &Job, view: &View) -> bool {
 /// Whether the call may write by this view.
 fn may_write(job: &Job, view: &View) -> bool {
     !is_misplaced(job, view) && !view.movable.contains(&job.workload.name)
-}
-
-pub(super) fn to_log(writes: Vec<Write>) -> Vec<Change> {
-    writes.into_iter().map(|Write { key, value }| Change { key, value }).collect()
 }
 
 /// Gives the changes their place in the log; without a reply they are no part of the call.

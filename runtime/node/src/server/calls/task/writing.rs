@@ -8,12 +8,12 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::sending::receivers;
-use super::submitting::{submit, to_log};
+use super::submitting::submit;
 use super::{GuestReply, Idempotent, Job, Opened, TaskContext, Wrote};
 use crate::server::calls::outcome::to_keep;
 use crate::server::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
 use crate::server::guests;
-use crate::server::state::NotWritten;
+use crate::server::state::{NotWritten, to_log};
 
 /// What a call changes.
 #[derive(Default)]
