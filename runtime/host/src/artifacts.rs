@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::digest::Digest;
+use crate::engine::EngineKind;
 use crate::functions;
 use crate::world::World;
 
@@ -44,6 +45,9 @@ pub(crate) struct Label {
     pub(crate) world: World,
     pub(crate) imports: Vec<String>,
     pub(crate) component_bytes: u64,
+    /// The file's name tells it, by the fingerprint.
+    #[serde(skip)]
+    pub(crate) engine: EngineKind,
 }
 
 /// A directory of components that belongs to this user alone.
@@ -280,7 +284,13 @@ mod tests {
     use super::*;
 
     fn label(digest: Digest) -> Label {
-        Label { digest, world: World::ShardHandler, imports: vec!["a".to_owned()], component_bytes: 3 }
+        Label {
+            digest,
+            world: World::ShardHandler,
+            imports: vec!["a".to_owned()],
+            component_bytes: 3,
+            engine: EngineKind::Handler,
+        }
     }
 
     #[test]

@@ -41,6 +41,7 @@ pub(crate) type CompileAnswer = Result<Compiled, Refusal>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Compiled {
     pub(crate) world: World,
+    pub(crate) engine: EngineKind,
     pub(crate) imports: Vec<String>,
     pub(crate) code_bytes: u64,
     pub(crate) functions_bytes: u64,
@@ -112,13 +113,20 @@ fn compile(component: &[u8], known: &[PathBuf]) -> io::Result<Result<Output, Ref
         Err(refusal) => return Ok(Err(refusal)),
     };
     let functions = Arc::new(Functions::read(known));
-    let engine =
-        EngineKind::of(outline.world).open_compiler(Arc::clone(&functions)).map_err(io::Error::other)?;
-    Ok(match engine.precompile_component(component) {
-        Ok(code) => {
+    let compile_for = |kind: EngineKind| {
+        let engine = kind.open_compiler(Arc::clone(&functions)).map_err(io::Error::other)?;
+        io::Result::Ok(engine.precompile_component(component).map(|code| (kind, code)))
+    };
+    let compiled = match EngineKind::faster_for(&outline).map(compile_for).transpose()? {
+        Some(Ok(compiled)) => Ok(compiled),
+        Some(Err(_)) | None => compile_for(EngineKind::of(outline.world))?,
+    };
+    Ok(match compiled {
+        Ok((engine, code)) => {
             let functions = functions.take_new();
             let compiled = Compiled {
                 world: outline.world,
+                engine,
                 imports: outline.imports,
                 code_bytes: code.len() as u64,
                 functions_bytes: functions.len() as u64,

@@ -46,6 +46,7 @@ mod tests {
 
     use super::*;
     use crate::compile_child::Compiled;
+    use crate::engine::EngineKind;
     use crate::world::World;
 
     #[tokio::test]
@@ -59,6 +60,7 @@ mod tests {
                 sleep(Duration::from_millis(50)).await;
                 let compiled = Compiled {
                     world: World::ShardHandler,
+                    engine: EngineKind::Handler,
                     imports: Vec::new(),
                     code_bytes: 0,
                     functions_bytes: 0,

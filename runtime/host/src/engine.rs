@@ -1,7 +1,6 @@
-//! The two engines: one for handlers, which yield by the clock, and one for pure components, which run with
-//! fuel.
+//! The engines: two for handlers, which yield by the clock, and one for pure components, which run with fuel.
 //!
-//! Both allocate instances on demand. wasmtime's pool would make a new instance cheaper, but not a warm call,
+//! All allocate instances on demand. wasmtime's pool would make a new instance cheaper, but not a warm call,
 //! and instances are kept warm. It would also reserve address space for the largest possible number of
 //! instances per engine, so that many nodes would not fit into one process.
 //!
@@ -15,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use wasmtime::{Config, Engine, OptLevel};
 
 use crate::functions::Functions;
-use crate::world::World;
+use crate::outline::Outline;
+use crate::world::{World, has_wasi_0_3};
 
 /// Bytes of a fiber's stack beyond what the guest itself may use: for the host functions that it calls.
 const HOST_STACK_BYTES: usize = 256 << 10;
@@ -24,20 +24,33 @@ const HOST_STACK_BYTES: usize = 256 << 10;
 const PURE_STACK_BYTES: usize = 256 << 10;
 
 /// Which engine a component is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum EngineKind {
     /// Runs on fibers, interrupted by the clock.
+    #[default]
     Handler,
+    /// The same without asynchronous functions, so that a call needs none of wasmtime's tasks and queues.
+    SyncHandler,
     /// Runs with fuel, and answers the same on every machine.
     Pure,
 }
 
 impl EngineKind {
+    /// In the order of their numbers.
+    pub(crate) const ALL: [EngineKind; 3] = [EngineKind::Handler, EngineKind::SyncHandler, EngineKind::Pure];
+
+    /// The engine that takes every component of a world.
     pub(crate) fn of(world: World) -> EngineKind {
         match world {
             World::ShardHandler | World::HttpHandler => EngineKind::Handler,
             World::ShardFunction | World::ShardWeigher => EngineKind::Pure,
         }
+    }
+
+    /// A faster one to try first; it refuses a component that has asynchronous functions.
+    pub(crate) fn faster_for(outline: &Outline) -> Option<EngineKind> {
+        let fits = outline.world == World::ShardHandler && !has_wasi_0_3(&outline.imports);
+        fits.then_some(EngineKind::SyncHandler)
     }
 
     /// Makes the engine; `stack_bytes` is for handlers and does not change compiled code.
@@ -64,10 +77,14 @@ impl EngineKind {
         config.wasm_backtrace_details(wasmtime::WasmBacktraceDetails::Disable);
         config.cranelift_opt_level(OptLevel::Speed);
         match self {
-            EngineKind::Handler => {
+            EngineKind::Handler | EngineKind::SyncHandler => {
                 config.epoch_interruption(true);
-                // What wasi:http 0.3 needs.
-                config.wasm_component_model_async(true);
+                if self == EngineKind::Handler {
+                    // What WASI 0.3 needs.
+                    config.wasm_component_model_async(true);
+                } else {
+                    config.concurrency_support(false);
+                }
                 config.max_wasm_stack(stack_bytes);
                 config.async_stack_size(stack_bytes + HOST_STACK_BYTES);
             }

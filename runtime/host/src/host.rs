@@ -33,8 +33,8 @@ struct Inner {
     options: HostOptions,
     artifacts: Artifacts,
     compiler: CompileRunner,
-    handlers: Workshop,
-    pure: Workshop,
+    /// In the order of [`EngineKind::ALL`].
+    workshops: Vec<Workshop>,
     ticker: Arc<Ticker>,
 }
 
@@ -128,11 +128,12 @@ impl Host {
             path: options.directory.display().to_string(),
             source,
         })?;
-        let handlers = Workshop::open(EngineKind::Handler, &options)?;
-        let pure = Workshop::open(EngineKind::Pure, &options)?;
-        let ticker = Ticker::start(handlers.engine.clone(), options.tick).map_err(HostError::Clock)?;
+        let workshops = EngineKind::ALL.iter().map(|kind| Workshop::open(*kind, &options));
+        let workshops: Vec<Workshop> = workshops.collect::<Result<_, _>>()?;
+        let engines = workshops.iter().map(|workshop| workshop.engine.clone()).collect();
+        let ticker = Ticker::start(engines, options.tick).map_err(HostError::Clock)?;
         let compiler = CompileRunner::new(options.compiler.clone(), options.compile.clone());
-        Ok(Host(Arc::new(Inner { options, artifacts, compiler, handlers, pure, ticker: Arc::new(ticker) })))
+        Ok(Host(Arc::new(Inner { options, artifacts, compiler, workshops, ticker: Arc::new(ticker) })))
     }
 
     /// Checks and compiles a component in a child process, and stores it by its digest. Admitting it again is
@@ -228,7 +229,9 @@ impl Host {
     /// Where the directory cannot be read.
     pub async fn unused_for(&self, age: Duration) -> io::Result<Vec<Digest>> {
         self.blocking(move |inner| {
-            inner.artifacts.forget_other_code(&[inner.handlers.fingerprint, inner.pure.fingerprint], age)?;
+            let fingerprints: Vec<u64> =
+                inner.workshops.iter().map(|workshop| workshop.fingerprint).collect();
+            inner.artifacts.forget_other_code(&fingerprints, age)?;
             inner.artifacts.unused_for(age)
         })
         .await?
@@ -249,10 +252,7 @@ impl Host {
     /// Where it is not here, damaged, or of another world.
     pub async fn handler(&self, digest: &Digest) -> Result<PreparedHandler, LoadError> {
         let worlds = &[World::ShardHandler, World::HttpHandler];
-        self.prepare(digest, worlds, |inner, label, component| {
-            inner.handler(label.digest, label.world, component)
-        })
-        .await
+        self.prepare(digest, worlds, |inner, label, component| inner.handler(label, component)).await
     }
 
     /// Makes a shard function ready.
@@ -261,7 +261,7 @@ impl Host {
     /// Where it is not here, damaged, or of another world.
     pub async fn shard_function(&self, digest: &Digest) -> Result<ShardFunction, LoadError> {
         self.prepare(digest, &[World::ShardFunction], |inner, label, component| {
-            ShardFunction::new(label.digest, &inner.pure.engine, component, &inner.options)
+            ShardFunction::new(label.digest, component.engine(), component, &inner.options)
         })
         .await
     }
@@ -272,7 +272,7 @@ impl Host {
     /// Where it is not here, damaged, or of another world.
     pub async fn weigher(&self, digest: &Digest) -> Result<Weigher, LoadError> {
         self.prepare(digest, &[World::ShardWeigher], |inner, label, component| {
-            Weigher::new(label.digest, &inner.pure.engine, component, &inner.options)
+            Weigher::new(label.digest, component.engine(), component, &inner.options)
         })
         .await
     }
@@ -280,7 +280,7 @@ impl Host {
     async fn compile(&self, digest: &Digest, bytes: &[u8]) -> Result<(Label, Output), CompileError> {
         let (digest, component_bytes) = (*digest, bytes.len() as u64);
         let known = self
-            .blocking(move |inner| inner.artifacts.functions(inner.handlers.fingerprint, component_bytes));
+            .blocking(move |inner| inner.artifacts.functions(inner.functions_fingerprint(), component_bytes));
         let known = known.await.and_then(|known| known).map_err(CompileError::Child)?;
         // Nobody else may want it.
         let output = Arc::unwrap_or_clone(self.0.compiler.run(digest, bytes, known).await?);
@@ -289,6 +289,7 @@ impl Host {
             world: output.compiled.world,
             imports: output.compiled.imports.clone(),
             component_bytes,
+            engine: output.compiled.engine,
         };
         Ok((label, output))
     }
@@ -339,26 +340,32 @@ impl Host {
 }
 
 impl Inner {
-    fn workshop(&self, world: World) -> &Workshop {
-        match EngineKind::of(world) {
-            EngineKind::Handler => &self.handlers,
-            EngineKind::Pure => &self.pure,
-        }
+    fn workshop(&self, kind: EngineKind) -> &Workshop {
+        &self.workshops[kind as usize]
+    }
+
+    /// Compiled functions are kept under one name for all engines: each function names its own settings.
+    fn functions_fingerprint(&self) -> u64 {
+        self.workshop(EngineKind::Handler).fingerprint
     }
 
     /// Keeps compiled code, and what of it other components can have.
     fn keep(&self, label: &Label, output: &Output) -> io::Result<()> {
         if !output.functions.is_empty() {
-            self.artifacts.write_functions(self.handlers.fingerprint, &label.digest, &output.functions)?;
+            self.artifacts.write_functions(self.functions_fingerprint(), &label.digest, &output.functions)?;
         }
-        self.artifacts.write_code(self.workshop(label.world).fingerprint, label, &output.code)
+        self.artifacts.write_code(self.workshop(label.engine).fingerprint, label, &output.code)
     }
 
     fn read_code(&self, digest: &Digest) -> io::Result<Option<(Label, Vec<u8>)>> {
-        match self.artifacts.read_code(digest, self.handlers.fingerprint)? {
-            Some(found) => Ok(Some(found)),
-            None => self.artifacts.read_code(digest, self.pure.fingerprint),
+        for engine in EngineKind::ALL {
+            if let Some((label, code)) =
+                self.artifacts.read_code(digest, self.workshop(engine).fingerprint)?
+            {
+                return Ok(Some((Label { engine, ..label }, code)));
+            }
         }
+        Ok(None)
     }
 
     fn component(&self, digest: &Digest) -> Result<Vec<u8>, LoadError> {
@@ -372,29 +379,22 @@ impl Inner {
     }
 
     fn load(&self, label: &Label, code: &[u8]) -> Result<Component, CompileError> {
-        load(&self.workshop(label.world).engine, code)
+        load(&self.workshop(label.engine).engine, code)
             .map_err(|error| CompileError::Crashed(format!("its code does not load: {error:#}")))
     }
 
-    fn handler(
-        &self,
-        digest: Digest,
-        world: World,
-        component: &Component,
-    ) -> wasmtime::Result<PreparedHandler> {
+    fn handler(&self, label: &Label, component: &Component) -> wasmtime::Result<PreparedHandler> {
         let stack_bytes = self.options.stack_bytes as u64;
         let ticker = Arc::clone(&self.ticker);
-        PreparedHandler::new(digest, world, &self.handlers.engine, component, ticker, stack_bytes)
+        PreparedHandler::new(label.digest, label.world, component.engine(), component, ticker, stack_bytes)
     }
 
     /// Links a component as its world requires, and asks a shard function some test questions.
     fn try_out(&self, label: &Label, component: &Component) -> Result<(), AdmitError> {
-        let (digest, engine, options) = (label.digest, &self.workshop(label.world).engine, &self.options);
+        let (digest, engine, options) = (label.digest, &self.workshop(label.engine).engine, &self.options);
         let misfit = |error: wasmtime::Error| signature(label, &error);
         match label.world {
-            world @ (World::ShardHandler | World::HttpHandler) => {
-                drop(self.handler(digest, world, component).map_err(misfit)?);
-            }
+            World::ShardHandler | World::HttpHandler => drop(self.handler(label, component).map_err(misfit)?),
             World::ShardWeigher => drop(Weigher::new(digest, engine, component, options).map_err(misfit)?),
             World::ShardFunction => {
                 ShardFunction::new(digest, engine, component, options).map_err(misfit)?.check_steady()?;

@@ -19,7 +19,9 @@ pub(crate) fn link<'a>(
     imports: impl Iterator<Item = &'a str>,
 ) -> wasmtime::Result<()> {
     wasmtime_wasi::p2::add_to_linker_async(linker)?;
-    wasmtime_wasi::p3::add_to_linker(linker)?;
+    if linker.engine().get_concurrency_support() {
+        wasmtime_wasi::p3::add_to_linker(linker)?;
+    }
     if world == World::HttpHandler {
         wasmtime_wasi_http::p2::add_only_http_to_linker_async(linker)?;
         wasmtime_wasi_http::p3::add_to_linker(linker)?;

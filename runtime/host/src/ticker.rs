@@ -1,4 +1,4 @@
-//! The clock of the guests: a thread that increments the engine's epoch, so that running guests yield.
+//! The clock of the guests: a thread that increments the engines' epochs, so that running guests yield.
 //!
 //! When no guest has run for a while the thread sleeps until the next call wakes it. So an idle host costs
 //! nothing, and a busy one does not have to wake a thread with every call.
@@ -34,11 +34,12 @@ struct TickerState {
 pub(crate) struct Ticking<'a>(&'a TickerState);
 
 impl Ticker {
-    pub(crate) fn start(engine: Engine, tick: Duration) -> io::Result<Ticker> {
+    pub(crate) fn start(engines: Vec<Engine>, tick: Duration) -> io::Result<Ticker> {
         let state = Arc::new(TickerState::default());
         let seen = Arc::clone(&state);
-        let handle =
-            thread::Builder::new().name("guest-clock".to_owned()).spawn(move || run(&engine, tick, &seen))?;
+        let handle = thread::Builder::new()
+            .name("guest-clock".to_owned())
+            .spawn(move || run(&engines, tick, &seen))?;
         Ok(Ticker { state, thread: handle.thread().clone(), handle: Some(handle) })
     }
 
@@ -69,11 +70,11 @@ impl Drop for Ticker {
     }
 }
 
-fn run(engine: &Engine, tick: Duration, state: &TickerState) {
+fn run(engines: &[Engine], tick: Duration, state: &TickerState) {
     let mut idle_ticks = 0;
     while !state.stop.load(Ordering::SeqCst) {
         thread::sleep(tick);
-        engine.increment_epoch();
+        engines.iter().for_each(Engine::increment_epoch);
         idle_ticks = if state.running.load(Ordering::SeqCst) == 0 { idle_ticks + 1 } else { 0 };
         if idle_ticks >= IDLE_TICKS {
             // Either this thread sees the guest that is starting now, or the guest sees that this thread

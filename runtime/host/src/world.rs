@@ -155,6 +155,11 @@ pub fn has_values_expire(imports: &[String]) -> bool {
     imports.iter().any(|import| stands_for(EXPIRY, import))
 }
 
+/// Whether a component imports anything of WASI 0.3, which is asynchronous.
+pub(crate) fn has_wasi_0_3(imports: &[String]) -> bool {
+    imports.iter().any(|import| import.starts_with("wasi:") && import.contains("@0.3."))
+}
+
 fn stands_for(grant: &str, import: &str) -> bool {
     let (Some((name, version)), Some((imported, of))) = (grant.split_once('@'), import.split_once('@'))
     else {

@@ -1,6 +1,7 @@
 //! What components of other hosts bring: exceptions and garbage collection, which are bounded as other memory is, and older
 //! drafts of interfaces.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use shardloom_host::{CallError, HandlerInstance, Limits, SpanSink};
@@ -59,6 +60,7 @@ const WORLD: &str = "package test:guest;
         import wasi:config/runtime@0.2.0-draft;
         import wasi:logging/logging;
         import wasi:otel/tracing@0.2.0-rc.1;
+        import wasi:random/random@0.3.0;
     }";
 
 /// A handler that answers with so many bytes from 1024 on as this makes of a call.
@@ -112,6 +114,27 @@ async fn a_guest_catches_its_own_exceptions() {
         (i32.const 0))";
     let mut instance = instance(&fixture, &handler(types, answer), &Limits::default()).await;
     assert_eq!(text(State::default().run(&mut instance, request("k", "", ""), far()).await), "caught");
+}
+
+#[tokio::test]
+async fn handlers_that_need_the_asynchronous_engine_run_beside_those_that_do_not() {
+    let fixture = Fixture::new();
+    let random = r#"(import "wasi:random/random@0.3.0" "get-random-u64" (func $random (result i64)))"#;
+    let set = r#"(import "$root" "[waitable-set-new]" (func $set (result i32)))"#;
+    for (imports, call) in [("", ""), (random, "(drop (call $random))"), (set, "(drop (call $set))")] {
+        let component = handler(imports, &format!("{call} (i32.const 6)"));
+        // The second one finds the code on the disk.
+        for _ in 0..2 {
+            let mut instance = instance(&fixture, &component, &Limits::default()).await;
+            let answer = State::default().run(&mut instance, request("k", "", ""), far()).await;
+            assert_eq!(text(answer), "caught", "{imports}");
+        }
+    }
+    let files = std::fs::read_dir(fixture.directory.path().join("components")).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let engines: BTreeSet<String> =
+        names.filter_map(|name| Some(name.strip_suffix(".native")?.split_once('.')?.1.to_owned())).collect();
+    assert_eq!(engines.len(), 2, "{engines:?}");
 }
 
 #[tokio::test]
