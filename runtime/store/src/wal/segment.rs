@@ -17,8 +17,9 @@ use crate::descriptors::when_free;
 
 /// The next segment, zero-filled, not yet part of the log.
 const SPARE: &str = "spare";
-/// Zeros are written in pieces of this many bytes.
-const ZEROS_BYTES: usize = 256 << 10;
+/// Zeros are written in pieces of this many bytes. Linux keeps a piece as one unit of its cache, and goes through all
+/// of it when a few bytes in it are written or synced.
+const ZEROS_BYTES: usize = 16 << 10;
 /// Of the names of segment files.
 const SUFFIX: &str = ".wal";
 
