@@ -79,7 +79,7 @@ pub(crate) struct Etcd {
 impl Etcd {
     /// Starts them; none where it is not installed.
     pub(crate) fn start(direct: bool) -> Result<Option<Etcd>> {
-        if !is_installed("etcd", "etcd-server") {
+        if !is_installed("etcd", "apt-get install etcd-server") {
             return Ok(None);
         }
         let directory = TempDir::new()?;

@@ -1,4 +1,4 @@
-//! `cargo xtask bench state`: replicated writes and linearizable reads a second, by number of clients, beside etcd, NATS and Redis where
+//! `cargo xtask bench state`: replicated writes and linearizable reads a second, by number of clients, beside etcd, NATS, Redis and Restate where
 //! they are installed.
 //!
 //! All systems run for the whole time, three processes each on loopback and on the same disk, every write made durable before it is
@@ -9,6 +9,7 @@ mod etcd;
 mod nats;
 mod ours;
 mod redis;
+mod restate;
 mod server;
 mod spent;
 
@@ -28,7 +29,8 @@ const VALUE_BYTES: usize = 128;
 /// How many keys each client has.
 const KEYS: usize = 16;
 
-/// Measure replicated writes and linearizable reads through three nodes, beside etcd, NATS JetStream and a Redis Function with `WAIT 1`.
+/// Measure replicated writes and linearizable reads through three nodes, beside etcd, NATS JetStream, a Redis Function with `WAIT 1`
+/// and a virtual object of Restate.
 #[derive(Args)]
 pub(crate) struct State {
     /// How many clients call at once, one number a case.
@@ -98,6 +100,7 @@ impl State {
             systems.extend(etcd::Etcd::start(self.direct)?.map(|etcd| Box::new(etcd) as Box<dyn System>));
             systems.extend(nats::Nats::start()?.map(|nats| Box::new(nats) as Box<dyn System>));
             systems.extend(redis::Redis::start()?.map(|redis| Box::new(redis) as Box<dyn System>));
+            systems.extend(restate::Restate::start()?.map(|restate| Box::new(restate) as Box<dyn System>));
         }
         let ops = if self.ops.is_empty() { Op::ALL.to_vec() } else { self.ops.clone() };
         let mut cases = Cases::default();

@@ -36,7 +36,7 @@ pub(crate) struct Nats {
 impl Nats {
     /// Starts them; none where it is not installed.
     pub(crate) fn start() -> Result<Option<Nats>> {
-        if !is_installed("nats-server", "nats-server") {
+        if !is_installed("nats-server", "apt-get install nats-server") {
             return Ok(None);
         }
         let directory = TempDir::new()?;

@@ -104,9 +104,9 @@ impl System for Ours {
 }
 
 /// Keeps to one node.
-struct KeepingClient {
-    connection: Connection,
-    requests: Vec<Vec<u8>>,
+pub(super) struct KeepingClient {
+    pub(super) connection: Connection,
+    pub(super) requests: Vec<Vec<u8>>,
 }
 
 impl Client for KeepingClient {

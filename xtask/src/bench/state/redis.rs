@@ -39,7 +39,7 @@ pub(crate) struct Redis {
 impl Redis {
     /// Starts them; none where it is not installed.
     pub(crate) fn start() -> Result<Option<Redis>> {
-        if !is_installed("redis-server", "redis-server") {
+        if !is_installed("redis-server", "apt-get install redis-server") {
             return Ok(None);
         }
         let directory = TempDir::new()?;

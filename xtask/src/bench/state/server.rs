@@ -38,12 +38,12 @@ impl Drop for Server {
     }
 }
 
-/// Whether a program is installed; says what to install if not.
-pub(crate) fn is_installed(program: &str, package: &str) -> bool {
+/// Whether a program is installed; says how to install it if not.
+pub(crate) fn is_installed(program: &str, install: &str) -> bool {
     let found = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     let found = found.is_ok_and(|status| status.success());
     if !found {
-        eprintln!("left out: {program} is not installed (`apt-get install {package}`)");
+        eprintln!("left out: {program} is not installed (`{install}`)");
     }
     found
 }

@@ -1,0 +1,153 @@
+//! Three Restate servers and one process of Node.js with a virtual object. Each call is logged on two of the three
+//! servers, synced, before it runs and before it is answered; that goes for reads too. Clients speak HTTP, each to the
+//! next server in turn.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::json;
+use shardloom_harness::until;
+use tempfile::TempDir;
+
+use super::closed_loop::{Client, System};
+use super::ours::KeepingClient;
+use super::server::{Server, free_address, is_installed, wait_for};
+use super::spent::Spent;
+use super::{KEYS, Op, VALUE_BYTES};
+use crate::bench::connection::Connection;
+
+/// The SDK needs Node.js 22.
+const INSTALL: &str = "npm install --global @restatedev/restate-server-linux-x64 @restatedev/restate-sdk";
+/// The object.
+const SERVICE: &str = include_str!("restate.cjs");
+/// How long the three may take until they run calls.
+const READY_MAX: Duration = Duration::from_secs(120);
+/// So many keys reach each of its 24 partitions.
+const PROBES: usize = 200;
+
+/// The four processes.
+pub(crate) struct Restate {
+    clients: Vec<SocketAddr>,
+    servers: Vec<Server>,
+    _directory: TempDir,
+}
+
+/// Where one server listens.
+struct Addresses {
+    peers: SocketAddr,
+    admin: SocketAddr,
+    clients: SocketAddr,
+}
+
+impl Restate {
+    /// Starts them; none where it is not installed.
+    pub(crate) fn start() -> Result<Option<Restate>> {
+        let root = Command::new("npm").args(["root", "--global"]).output().map(|told| told.stdout);
+        let root = String::from_utf8(root.unwrap_or_default())?;
+        // The package `restate-server` would start it as a child, whose time is not counted and which outlives it.
+        let program = format!("{}/@restatedev/restate-server-linux-x64/bin/restate-server", root.trim());
+        if !is_installed(&program, INSTALL) {
+            return Ok(None);
+        }
+        let directory = TempDir::new()?;
+        let addresses =
+            |_| Ok(Addresses { peers: free_address()?, admin: free_address()?, clients: free_address()? });
+        let nodes = (0..3).map(addresses).collect::<Result<Vec<_>>>()?;
+        let start =
+            |number: usize| start(&program, &directory.path().join(number.to_string()), number, &nodes);
+        let mut servers = (0..nodes.len()).map(start).collect::<Result<Vec<_>>>()?;
+
+        let (service, file) = (free_address()?, directory.path().join("service.cjs"));
+        fs::write(&file, SERVICE)?;
+        let mut node = Command::new("node");
+        node.arg(file).arg(service.port().to_string());
+        node.env("NODE_PATH", root.trim()).env("RESTATE_LOGGING", "ERROR");
+        servers.push(Server::start(&mut node, directory.path())?);
+        wait_for(service)?;
+
+        // Told again, it answers 200 and not 201.
+        let deployment = post("/deployments", &json!({ "uri": format!("http://{service}") }).to_string());
+        until("Restate to know the object", READY_MAX, || {
+            Connection::open(nodes[0].admin)?.exchange(&deployment)
+        })?;
+        until("Restate to run calls", READY_MAX, || {
+            nodes.iter().try_for_each(|node| {
+                let mut connection = Connection::open(node.clients)?;
+                (0..PROBES).try_for_each(|key| connection.exchange(&post(&format!("/bench/p{key}/add"), "1")))
+            })
+        })?;
+        Ok(Some(Restate {
+            clients: nodes.iter().map(|node| node.clients).collect(),
+            servers,
+            _directory: directory,
+        }))
+    }
+}
+
+fn start(program: &str, home: &Path, number: usize, nodes: &[Addresses]) -> Result<Server> {
+    let Addresses { peers, admin, clients } = &nodes[number];
+    let all: Vec<String> = nodes.iter().map(|node| format!("http://{}", node.peers)).collect();
+    let settings = format!(
+        r#"
+        node-name = "n{number}"
+        base-dir = {home:?}
+        listen-mode = "tcp"
+        bind-address = "{peers}"
+        advertised-address = "http://{peers}"
+        auto-provision = {is_first}
+        default-replication = 2
+        # The others keep nothing of a call that is over, either.
+        default-journal-retention = "0s"
+        disable-telemetry = true
+        metadata-client.addresses = {all:?}
+        admin.bind-address = "{admin}"
+        ingress.bind-address = "{clients}"
+        "#,
+        is_first = number == 0,
+    );
+    let file = home.join("restate.toml");
+    fs::create_dir_all(home)?;
+    fs::write(&file, settings)?;
+    Server::start(Command::new(program).arg("--config-file").arg(file), home)
+}
+
+fn post(path: &str, body: &str) -> Vec<u8> {
+    let kind = if body.is_empty() { "" } else { "content-type: application/json\r\n" };
+    format!("POST {path} HTTP/1.1\r\nhost: bench\r\n{kind}content-length: {}\r\n\r\n{body}", body.len())
+        .into_bytes()
+}
+
+impl System for Restate {
+    fn name(&self) -> &'static str {
+        "restate"
+    }
+
+    fn can(&self, op: Op) -> bool {
+        op != Op::PutOneShard
+    }
+
+    fn client(&self, op: Op, number: usize) -> Result<Box<dyn Client>> {
+        let mut connection = Connection::open(self.clients[number % self.clients.len()])?;
+        let value = json!("v".repeat(VALUE_BYTES)).to_string();
+        let request = |op: Op, key: usize| {
+            let body = match op {
+                Op::Get => "",
+                Op::Add => "1",
+                _ => &value,
+            };
+            post(&format!("/bench/c{number}-{key}/{}", op.name()), body)
+        };
+        if op == Op::Get {
+            (0..KEYS).try_for_each(|key| connection.exchange(&request(Op::Put, key)))?;
+        }
+        Ok(Box::new(KeepingClient { connection, requests: (0..KEYS).map(|key| request(op, key)).collect() }))
+    }
+
+    fn spent(&self) -> Result<Spent> {
+        Spent::of(self.servers.iter().map(Server::pid))
+    }
+}
