@@ -121,6 +121,10 @@ impl ServingTable {
     pub(crate) fn tell_lease(&self) {
         let live = self.lease_live();
         if self.told_live.swap(live, Ordering::SeqCst) != live {
+            tracing::info!(
+                "the lease has {}",
+                if live { "begun" } else { "run out: no shard is served here" }
+            );
             self.bump();
         }
     }
