@@ -326,7 +326,7 @@ async fn assemble(
             incoming,
         },
     )?;
-    tasks.spawn(async move { shell.run().await });
+    net.threads().spawn_shared(&mut tasks, shell.run());
     tasks.spawn(async move { Ok(flusher.run().await?) });
     let (seen, log) = (space.clone(), wal.clone());
     tasks.spawn(async move {

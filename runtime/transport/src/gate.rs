@@ -11,6 +11,7 @@ use crate::class::Class;
 use crate::handler::Handler;
 use crate::member::Member;
 use crate::options::PeerOptions;
+use crate::threads::Threads;
 use crate::tunnel::TUNNELS_MAX;
 
 /// Handshakes under way at a time; more are refused.
@@ -24,6 +25,7 @@ const REFUSAL_LOG_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Gate {
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) options: Arc<PeerOptions>,
+    pub(crate) threads: Threads,
     /// Handlers running, by class.
     pub(crate) handled: [Arc<Semaphore>; Class::ALL.len()],
     /// Memory for bodies on streams of their own, in KiB.
@@ -50,6 +52,7 @@ impl Gate {
         handler: Arc<dyn Handler>,
         options: Arc<PeerOptions>,
         member: watch::Receiver<Option<Arc<Member>>>,
+        threads: Threads,
     ) -> Gate {
         let places = |count| Arc::new(Semaphore::new(count));
         Gate {
@@ -63,6 +66,7 @@ impl Gate {
             refusals: Mutex::default(),
             options,
             member,
+            threads,
         }
     }
 

@@ -31,7 +31,8 @@ pub trait Handler: Send + Sync + 'static {
     /// Answers a request. Requests run at the same time, in any order, at most as many as the class allows.
     ///
     /// The task that reads the stream polls the future first. So a handler that can answer at once needs no
-    /// task, and one that computes for long before its first wait delays the stream.
+    /// task, and one that computes for long before its first wait delays the stream. But see
+    /// [`PeerNet::share_threads`](crate::PeerNet::share_threads).
     ///
     /// # Cancel safety
     /// The future is dropped when the deadline passes, and for [`Class::Requests`] also when the caller stops

@@ -117,30 +117,8 @@ async fn serve_streams(gate: &Arc<Gate>, connection: &Connection, from: Option<N
                 connection.close(close_code::RETIRED, RETIRED.as_bytes());
             }
             opened = connection.accept_bi() => match opened {
-                Ok((send, mut receive)) => {
-                    let (gate, caller, connection) = (Arc::clone(gate), Arc::clone(&caller), connection.clone());
-                    streams.spawn(async move {
-                        let head = timeout(GREETING_MAX, read_stream_head(&mut receive)).await;
-                        let served = match head {
-                            Ok(Ok((class, _))) if caller.from.is_none() && class != Class::Join => {
-                                let reason = "without a certificate a node may only join";
-                                gate.log_refusal(caller.address, reason);
-                                connection.close(close_code::NOT_ALLOWED, reason.as_bytes());
-                                return;
-                            }
-                            Ok(Ok((class, Use::Shared))) => serve_shared(&gate, &caller, class, send, receive).await,
-                            Ok(Ok((_, Use::Tunnel))) => {
-                                serve_tunnel(&gate, &caller, send, receive).await;
-                                return;
-                            }
-                            Ok(Ok((class, Use::Own))) => serve_own(&gate, &caller, class, send, receive).await,
-                            Ok(Err(ReadFailure::Frame(error))) => Err(error),
-                            Ok(Err(_)) | Err(_) => return,
-                        };
-                        if let Err(error) = served {
-                            refuse_bytes(&connection, &caller, &error);
-                        }
-                    });
+                Ok(stream) => {
+                    streams.spawn(serve_stream(Arc::clone(gate), Arc::clone(&caller), connection.clone(), stream));
                 }
                 Err(error) => break error,
             },
@@ -150,6 +128,34 @@ async fn serve_streams(gate: &Arc<Gate>, connection: &Connection, from: Option<N
     tracing::debug!(from = ?caller.from, address = %caller.address, %reason, "a peer's connection ended");
     // Running handlers continue, each until its deadline at most.
     while streams.join_next().await.is_some() {}
+}
+
+async fn serve_stream(
+    gate: Arc<Gate>,
+    caller: Arc<Caller>,
+    connection: Connection,
+    (send, mut receive): (SendStream, RecvStream),
+) {
+    let served = match timeout(GREETING_MAX, read_stream_head(&mut receive)).await {
+        Ok(Ok((class, _))) if caller.from.is_none() && class != Class::Join => {
+            let reason = "without a certificate a node may only join";
+            gate.log_refusal(caller.address, reason);
+            return connection.close(close_code::NOT_ALLOWED, reason.as_bytes());
+        }
+        Ok(Ok((class, Use::Shared))) => {
+            let (threads, caller) = (gate.threads.clone(), Arc::clone(&caller));
+            threads
+                .run_for(class, async move { serve_shared(&gate, &caller, class, send, receive).await })
+                .await
+        }
+        Ok(Ok((_, Use::Tunnel))) => return serve_tunnel(&gate, &caller, send, receive).await,
+        Ok(Ok((class, Use::Own))) => serve_own(&gate, &caller, class, send, receive).await,
+        Ok(Err(ReadFailure::Frame(error))) => Err(error),
+        Ok(Err(_)) | Err(_) => return,
+    };
+    if let Err(error) = served {
+        refuse_bytes(&connection, &caller, &error);
+    }
 }
 
 /// Without a place it is closed at once, before anything was read from it.

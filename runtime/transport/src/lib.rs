@@ -8,7 +8,7 @@
 //! In reading order: [`Class`] and [`PeerOptions`] say what is carried and within which bounds;
 //! [`ClusterCa`], [`NodeIdentity`], [`Credentials`], [`JoinToken`] and [`SharedSecret`] say who is who;
 //! [`PeerNet`] carries
-//! requests, with [`Handler`] at the far end and [`TransportError`] when it fails, and [`Tunnel`]s; [`https`] serves TLS to
+//! requests, with [`Handler`] at the far end and [`TransportError`] when it fails, and [`Tunnel`]s; [`Threads`] says where that runs; [`https`] serves TLS to
 //! clients, and [`outside`] dials others by it.
 
 mod ca;
@@ -36,9 +36,11 @@ mod reader;
 mod serving;
 mod shared_secret;
 mod socket;
+mod threads;
 mod tls;
 mod token;
 mod tunnel;
+mod udp;
 mod wire;
 
 pub use ca::{ClusterCa, IdentityError, NodeRequest, SignedNode, fingerprint_of_pem};
@@ -51,5 +53,6 @@ pub use identity::{NodeIdentity, NodeKey};
 pub use net::{PeerNet, Traffic};
 pub use options::{ClassLimits, PeerOptions};
 pub use shared_secret::{SECRET_LETTERS_MIN, SharedSecret};
+pub use threads::Threads;
 pub use token::{JoinToken, TokenError};
 pub use tunnel::Tunnel;

@@ -20,6 +20,7 @@ use crate::frame::{Batch, FrameError, Kind, Use, encode_stream_head};
 use crate::options::PeerOptions;
 use crate::own_stream::request_on_own_stream;
 use crate::reader::{FrameReader, ReadFailure};
+use crate::threads::Threads;
 use crate::tunnel::Tunnel;
 use crate::wire::{Wire, close_code, left_ms, outcome, takes_withdrawals};
 
@@ -42,6 +43,7 @@ pub(crate) struct Link {
     shared: [OnceLock<Queue>; Class::ALL.len()],
     tasks: Mutex<JoinSet<()>>,
     options: Arc<PeerOptions>,
+    threads: Threads,
 }
 
 /// The way to a shared stream.
@@ -119,9 +121,9 @@ impl Drop for Asked<'_> {
 type Waiting = Mutex<Option<HashMap<u64, Waiter>>>;
 
 impl Link {
-    pub(crate) fn new(wire: Wire, shown: [u8; 32], options: Arc<PeerOptions>) -> Link {
+    pub(crate) fn new(wire: Wire, shown: [u8; 32], options: Arc<PeerOptions>, threads: Threads) -> Link {
         let withdraws = takes_withdrawals(&wire.connection);
-        Link { wire, shown, withdraws, shared: Default::default(), tasks: Mutex::default(), options }
+        Link { wire, shown, withdraws, shared: Default::default(), tasks: Mutex::default(), options, threads }
     }
 
     pub(crate) async fn request(
@@ -209,7 +211,8 @@ impl Link {
         let (frames, queued) = mpsc::channel(limits.in_flight_max);
         let room_kib = Arc::new(Semaphore::new(self.options.queued_bytes_max.div_ceil(1024)));
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        tasks.spawn(run_shared(self.wire.clone(), class, queued, limits.body_bytes_max));
+        let stream = run_shared(self.wire.clone(), class, queued, limits.body_bytes_max);
+        self.threads.spawn_for(class, &mut tasks, stream);
         Queue { frames, room_kib }
     }
 }
@@ -274,8 +277,10 @@ async fn write_queued(
             return Ok(());
         }
         // Yields first to tasks that are about to queue more: a write costs packets and system calls, not
-        // bytes.
-        tokio::task::yield_now().await;
+        // bytes. Who sends one way has gathered already.
+        if !matches!(taken[0].whose, Whose::OneWay { .. }) {
+            tokio::task::yield_now().await;
+        }
         while taken.len() < FRAMES_PER_WRITE_MAX
             && let Ok(outgoing) = queued.try_recv()
         {

@@ -1,49 +1,43 @@
 //! The peer net: one UDP port that carries everything between this node and its peers.
 
+mod certificates;
+
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::future::join_all;
-use quinn::{Endpoint, Runtime, TokioRuntime};
+use quinn::Endpoint;
 use shardloom_sharding::ids::NodeId;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::{sleep, timeout, timeout_at};
 
-use crate::ca::pin_of;
 use crate::class::Class;
-use crate::credentials::Credentials;
 use crate::error::{Delivery, Peer as Who, TransportError};
 use crate::gate::Gate;
 use crate::handler::Handler;
 use crate::identity::{NodeIdentity, NodeKey};
 use crate::incoming::{node_at, run_gate};
-use crate::link::retire;
-use crate::member::{Member, chain_of};
+use crate::member::Member;
 use crate::name::{join_name, node_name};
 use crate::options::PeerOptions;
 use crate::own_stream::request_on_own_stream;
 use crate::peer::{Dial, Dialler, Peer};
 use crate::quic::{client_config, endpoint_config};
 use crate::socket::{Cuts, Passed, Socket, hold_bursts};
+use crate::threads::{TAKE_OVER_EVERY, Threads};
 use crate::tls::joining_client;
 use crate::token::JoinToken;
 use crate::tunnel::Tunnel;
+use crate::udp::Udp;
 use crate::wire::{Wire, close_code};
 
 /// How long closing waits for peers to be told.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
-
-/// How long a connection is kept that was made with an old certificate and cannot be replaced: several dials.
-const REPLACE_MAX: Duration = Duration::from_secs(20);
-/// How long a connection is kept whose far end is no longer trusted unless it presents another certificate:
-/// one or two failed dials.
-const DISBELIEVED_MAX: Duration = Duration::from_secs(3);
 /// What a joining node presents.
 const NOTHING: [u8; 32] = [0; 32];
 
@@ -74,8 +68,9 @@ struct Inner {
     peers: RwLock<HashMap<NodeId, Arc<Peer>>>,
     /// The gate, and a task per dialled connection.
     tasks: Mutex<Option<JoinSet<()>>>,
-    /// The runtime in which the port was opened, which runs the connections whoever starts them.
-    threads: Handle,
+    /// The cluster's own are those on which the port was opened.
+    threads: Threads,
+    udp: Weak<Udp>,
 }
 
 /// Figures for metrics, in bytes of UDP payload: QUIC's own included, what lies below it not.
@@ -110,8 +105,9 @@ impl PeerNet {
         let failed = |error: std::io::Error| TransportError::Bind { address, reason: error.to_string() };
         let socket = std::net::UdpSocket::bind(address).map_err(failed)?;
         hold_bursts(&socket);
-        let runtime = Arc::new(TokioRuntime);
-        let inner = runtime.wrap_udp_socket(socket).map_err(failed)?;
+        let threads = Threads::new(Handle::current());
+        let inner = Arc::new(Udp::new(socket).map_err(failed)?);
+        let udp = Arc::downgrade(&inner);
         let cuts = Arc::new(Cuts::default());
         let (open, port_freed) = oneshot::channel();
         let passed = Arc::new(Passed::default());
@@ -122,7 +118,7 @@ impl PeerNet {
             // The length of a frame has 32 bits.
             limits.body_bytes_max = limits.body_bytes_max.min(u32::MAX as usize);
         }
-        let config = endpoint_config(endpoint_secret);
+        let (config, runtime) = (endpoint_config(endpoint_secret), Arc::new(threads.clone()));
         let endpoint = Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)?;
         let address = endpoint.local_addr().map_err(failed)?;
         let inner = Inner {
@@ -137,9 +133,38 @@ impl PeerNet {
             serving: OnceLock::new(),
             peers: RwLock::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
-            threads: Handle::current(),
+            threads,
+            udp,
         };
         Ok(PeerNet { inner: Arc::new(inner) })
+    }
+
+    /// Where the work between nodes runs.
+    pub fn threads(&self) -> &Threads {
+        &self.inner.threads
+    }
+
+    /// From now on the threads of calls do the work between nodes, as far as they keep up, and all handlers of
+    /// [`Class::Requests`] run there. Only the first call counts.
+    ///
+    /// # Errors
+    /// When the net is closed, or the process has no file descriptor left.
+    pub fn share_threads(&self, calls: &Handle) -> Result<(), TransportError> {
+        let Inner { threads, udp, address, .. } = &*self.inner;
+        let (threads, udp) = (threads.clone(), udp.upgrade().ok_or(TransportError::Closed)?);
+        if !threads.set_calls(calls.clone()) {
+            return Ok(());
+        }
+        let looked_at = Arc::clone(&udp);
+        self.inner.spawn(async move {
+            loop {
+                sleep(TAKE_OVER_EVERY).await;
+                threads.take_over();
+                looked_at.look();
+            }
+        })?;
+        udp.wait_on(calls)
+            .map_err(|error| TransportError::Bind { address: *address, reason: error.to_string() })
     }
 
     /// Where the port is.
@@ -153,93 +178,6 @@ impl PeerNet {
         Traffic { sent_bytes: sent.load(Ordering::Relaxed), received_bytes: received.load(Ordering::Relaxed) }
     }
 
-    /// Those who share a secret with this node may ask it as well, as joining nodes do; `identity` is what
-    /// follows from the secret. To be called before the node has an identity of a cluster.
-    ///
-    /// # Errors
-    /// When called twice.
-    pub fn answer_who_shares_secret(&self, identity: NodeIdentity) -> Result<(), TransportError> {
-        let twice = |_| TransportError::Identity("this node shares a secret already".to_owned());
-        self.inner.common.set(identity).map_err(twice)
-    }
-
-    /// From now on this node presents this certificate, and trusts only the authority that signed it.
-    ///
-    /// # Errors
-    /// As [`PeerNet::set_credentials`].
-    pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), TransportError> {
-        self.set_credentials(&Credentials::of(identity.clone()))
-    }
-
-    /// From now on this node uses these credentials. Connections that peers have dialled are closed if their
-    /// certificates are no longer trusted. Connections that this node has dialled remain until
-    /// [`PeerNet::renew_links`].
-    ///
-    /// # Errors
-    /// When TLS refuses the credentials, or they belong to another node than the previous ones.
-    pub fn set_credentials(&self, credentials: &Credentials) -> Result<(), TransportError> {
-        let refused = |error: rustls::Error| TransportError::Identity(error.to_string());
-        let member = Arc::new(
-            Member::new(credentials, self.inner.common.get(), &self.inner.options).map_err(refused)?,
-        );
-        let before = self.inner.member.borrow().clone();
-        if before.is_some_and(|before| (before.cluster, before.node) != (member.cluster, member.node)) {
-            let reason = "this node has another identity already".to_owned();
-            return Err(TransportError::Identity(reason));
-        }
-        // The order matters: a peer that is admitted by the old rules is checked against the new ones
-        // afterwards.
-        if self.inner.serving.get().is_some() {
-            self.inner.endpoint()?.set_server_config(Some(member.server.clone()));
-        }
-        self.inner.member.send_replace(Some(member));
-        Ok(())
-    }
-
-    /// Replaces connections that this node has dialled with an earlier certificate, or to peers whose
-    /// certificate is no longer trusted. Nothing on them is lost. Returns when they are closed.
-    ///
-    /// # Errors
-    /// When the net is closed.
-    ///
-    /// # Cancel safety
-    /// If it is dropped early, some connections may not be replaced, and messages on some may be lost.
-    pub async fn renew_links(&self) -> Result<(), TransportError> {
-        let member = self.member()?;
-        let peers: Vec<Arc<Peer>> = {
-            let peers = self.inner.peers.read().unwrap_or_else(PoisonError::into_inner);
-            peers.values().cloned().collect()
-        };
-        let renewed = join_all(peers.iter().map(|peer| self.renew_link(&member, peer))).await;
-        renewed.into_iter().collect()
-    }
-
-    async fn renew_link(&self, member: &Member, peer: &Arc<Peer>) -> Result<(), TransportError> {
-        let Some((address, link)) = peer.in_use().await else { return Ok(()) };
-        let is_believed = member.believes(&link.wire.connection);
-        if link.shown == member.fingerprint && is_believed {
-            return Ok(());
-        }
-        let patience = if is_believed { REPLACE_MAX } else { DISBELIEVED_MAX };
-        let dialler = self.dialler(member, peer.node)?;
-        if let Some(stays) = peer.replace(&dialler, address, &link, patience).await {
-            self.inner.spawn(stays)?;
-        }
-        retire(link).await;
-        Ok(())
-    }
-
-    /// The SHA-256 of the certificate that this node presents, or that a peer has presented on the current
-    /// connection to it.
-    pub fn shown_by(&self, node: NodeId) -> Option<[u8; 32]> {
-        let member = self.member().ok()?;
-        if node == member.node {
-            return Some(member.fingerprint);
-        }
-        let peers = self.inner.peers.read().unwrap_or_else(PoisonError::into_inner);
-        chain_of(&peers.get(&node)?.seen()?)?.first().map(pin_of)
-    }
-
     /// From now on peers may connect, and `handler` gets what they send.
     ///
     /// # Errors
@@ -251,7 +189,12 @@ impl PeerNet {
             .set(())
             .map_err(|()| TransportError::Identity("this node is serving already".to_owned()))?;
         let member_as_it_changes = self.inner.member.subscribe();
-        let gate = Arc::new(Gate::new(handler, Arc::clone(&self.inner.options), member_as_it_changes));
+        let gate = Arc::new(Gate::new(
+            handler,
+            Arc::clone(&self.inner.options),
+            member_as_it_changes,
+            self.threads().clone(),
+        ));
         let endpoint = self.inner.endpoint()?;
         endpoint.set_server_config(Some(member.server.clone()));
         self.inner.spawn(run_gate(endpoint, gate))
@@ -343,6 +286,7 @@ impl PeerNet {
             shown: NOTHING,
             server_name: join_name(token.cluster()),
             options: Arc::clone(options),
+            threads: self.threads().clone(),
         };
         let refused = |reason| TransportError::Connect { node: Who::Any, address, reason };
         let until = deadline.min(Instant::now() + options.connect_max);
@@ -429,6 +373,7 @@ impl PeerNet {
             shown: member.fingerprint,
             server_name: node_name(member.cluster, node),
             options: Arc::clone(&self.inner.options),
+            threads: self.threads().clone(),
         })
     }
 
@@ -456,7 +401,7 @@ impl Inner {
         let mut tasks = lock(&self.tasks);
         let tasks = tasks.as_mut().ok_or(TransportError::Closed)?;
         while tasks.try_join_next().is_some() {}
-        tasks.spawn_on(task, &self.threads);
+        tasks.spawn_on(task, self.threads.own());
         Ok(())
     }
 }

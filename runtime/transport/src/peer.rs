@@ -14,6 +14,7 @@ use crate::class::Class;
 use crate::error::{Delivery, Peer as Who, TransportError};
 use crate::link::Link;
 use crate::options::PeerOptions;
+use crate::threads::Threads;
 use crate::tunnel::TUNNELS_MAX;
 use crate::wire::{Wire, close_code, refusal};
 
@@ -63,6 +64,7 @@ pub(crate) struct Dialler {
     pub(crate) shown: [u8; 32],
     pub(crate) server_name: String,
     pub(crate) options: Arc<PeerOptions>,
+    pub(crate) threads: Threads,
 }
 
 impl Peer {
@@ -245,7 +247,7 @@ impl Peer {
 
     fn link_over(&self, dialler: &Dialler, connection: Connection) -> Arc<Link> {
         let wire = Wire { connection, peer: Who::Node(self.node) };
-        Arc::new(Link::new(wire, dialler.shown, Arc::clone(&dialler.options)))
+        Arc::new(Link::new(wire, dialler.shown, Arc::clone(&dialler.options), dialler.threads.clone()))
     }
 
     fn down(

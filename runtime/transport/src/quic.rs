@@ -1,15 +1,22 @@
 //! How QUIC is set up: the endpoint, and the connections at both ends.
 
+use std::io;
+use std::net::UdpSocket;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{
-    AckFrequencyConfig, ClientConfig, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt,
+    AckFrequencyConfig, AsyncTimer, AsyncUdpSocket, ClientConfig, EndpointConfig, IdleTimeout, Runtime,
+    ServerConfig, TokioRuntime, TransportConfig, VarInt,
 };
 use quinn_proto::HashedConnectionIdGenerator;
 
 use crate::options::PeerOptions;
+use crate::threads::Threads;
 use crate::tunnel::TUNNELS_MAX;
+use crate::udp::Udp;
 
 /// Streams that a peer may have open towards us: its shared ones, large bodies, and tunnels.
 const STREAMS_MAX: u32 = 128 + TUNNELS_MAX as u32;
@@ -58,4 +65,21 @@ fn transport_config(options: &PeerOptions) -> TransportConfig {
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MAX));
     config.ack_frequency_config(Some(acks));
     config
+}
+
+/// QUIC's tasks are shared ones.
+impl Runtime for Threads {
+    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+        let _entered = self.own().enter();
+        TokioRuntime.new_timer(at)
+    }
+
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        // It ends with its connection, or its endpoint.
+        drop(self.own().spawn(self.share(task)));
+    }
+
+    fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        Ok(Arc::new(Udp::new(socket)?))
+    }
 }

@@ -13,8 +13,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quinn::{RecvStream, SendStream};
 use shardloom_sharding::ids::NodeId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::task::JoinSet;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout_at;
 
 use crate::class::Class;
@@ -91,17 +91,11 @@ pub(crate) async fn serve_shared(
     let _ = send.set_priority(class.priority());
     let limits = gate.options.limits(class);
     let mut reader = FrameReader::new(receive, limits.body_bytes_max);
-    let (answers, mut answered) = mpsc::channel(limits.in_flight_max);
     let (handlers, withdrawable) = (JoinSet::new(), HashMap::new());
-    let mut stream = Shared { gate, caller, class, answers, handlers, withdrawable, batch: Batch::default() };
-    let mut taken = Vec::new();
+    let mut stream = Shared { gate, caller, class, handlers, withdrawable, batch: Batch::default() };
     let ended = loop {
         tokio::select! {
-            _ = answered.recv_many(&mut taken, REPLIES_PER_WRITE_MAX) => {
-                for answer in taken.drain(..) {
-                    stream.put(answer);
-                }
-            }
+            Some(handled) = stream.handlers.join_next() => stream.end(handled),
             frame = reader.frame() => match frame {
                 Ok(Some((head, body))) => {
                     let first = stream.take(head, body).await;
@@ -123,19 +117,15 @@ pub(crate) async fn serve_shared(
                 Ok(None) | Err(ReadFailure::Stream(_) | ReadFailure::CutOff) => break Ok(()),
                 Err(ReadFailure::Frame(error)) => break Err(error),
             },
-            Some(ended) = stream.handlers.join_next() => {
-                // None panics: that is caught in it.
-                ended.map(|id| stream.withdrawable.remove(&id)).ok();
-            }
         }
         if stream.batch.len() > 0 {
             // As on the dialling side: more replies may be ready by then, and fit in the same packets.
             tokio::task::yield_now().await;
         }
         while stream.batch_has_room()
-            && let Ok(answer) = answered.try_recv()
+            && let Some(handled) = stream.handlers.try_join_next()
         {
-            stream.put(answer);
+            stream.end(handled);
         }
         if stream.batch.len() > 0 {
             let writes = stream.batch.writes();
@@ -145,7 +135,6 @@ pub(crate) async fn serve_shared(
             writes.clear();
         }
     };
-    drop(answered);
     // Running handlers continue, each until its deadline at most; nobody receives their answers.
     let Shared { mut handlers, withdrawable: _kept, .. } = stream;
     while handlers.join_next().await.is_some() {}
@@ -156,9 +145,7 @@ struct Shared<'a> {
     gate: &'a Gate,
     caller: &'a Caller,
     class: Class,
-    answers: mpsc::Sender<Answer>,
-    /// Each ends with the id of its request.
-    handlers: JoinSet<u64>,
+    handlers: JoinSet<Answer>,
     /// Calls under way. If a sender is dropped here, the handler is dropped too.
     withdrawable: HashMap<u64, oneshot::Sender<()>>,
     batch: Batch,
@@ -190,15 +177,20 @@ impl Shared<'_> {
         Ok(())
     }
 
-    /// Starts a handler. One that answers at once needs no task of its own.
+    /// Starts a handler. One that answers at once needs no task of its own, unless it belongs on the threads of
+    /// calls.
     fn begin(&mut self, id: u64, deadline: Instant, incoming: Incoming) {
         let Some(place) = self.caller.place(self.gate, self.class) else {
             return self.put(Answer::empty(id, Kind::Overloaded));
         };
-        let handler = &self.gate.handler;
+        let Gate { handler, threads, .. } = self.gate;
+        let calls = threads.calls().filter(|_| self.class == Class::Requests);
         let polled = catch_unwind(AssertUnwindSafe(|| {
             let mut handling = handler.handle(incoming);
-            let poll = handling.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            let poll = match calls {
+                Some(_) => Poll::Pending,
+                None => handling.as_mut().poll(&mut Context::from_waker(Waker::noop())),
+            };
             (handling, poll)
         }));
         match polled {
@@ -206,24 +198,30 @@ impl Shared<'_> {
                 self.put(Answer { id, kind: Kind::Reply, body, _place: Some(place) });
             }
             Ok((handling, Poll::Pending)) => {
-                let answers = self.answers.clone();
                 let withdrawn = self.withdrawal(id);
-                self.handlers.spawn(async move {
+                let handled = async move {
                     let (kind, body) = tokio::select! {
-                        finished = finish(handling, deadline) => finished,
+                        biased;
                         // Nobody reads the answer.
                         () = withdrawn => (Kind::Expired, Bytes::new()),
+                        finished = finish(handling, deadline) => finished,
                     };
-                    // There is space for as many answers as there can be requests; it fails only when the
-                    // stream has ended.
-                    let _ = answers.send(Answer { id, kind, body, _place: Some(place) }).await;
-                    id
-                });
+                    Answer { id, kind, body, _place: Some(place) }
+                };
+                self.handlers.spawn_on(handled, calls.unwrap_or(threads.own()));
             }
             Err(_) => {
                 tracing::error!(class = %self.class, "a handler panicked");
                 self.put(Answer::empty(id, Kind::Failed));
             }
+        }
+    }
+
+    /// Takes the answer of a handler. There is none if its threads have ended; its panic is an answer.
+    fn end(&mut self, handled: Result<Answer, JoinError>) {
+        if let Ok(answer) = handled {
+            self.withdrawable.remove(&answer.id);
+            self.put(answer);
         }
     }
 

@@ -41,7 +41,8 @@ impl Outbox {
         while self.tasks.try_join_next().is_some() {}
         let queue = self.queues.entry((node, class)).or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(QUEUE_MAX);
-            self.tasks.spawn(deliver(self.peers.clone(), node, class, receiver));
+            let delivering = deliver(self.peers.clone(), node, class, receiver);
+            self.peers.net().threads().spawn_for(class, &mut self.tasks, delivering);
             sender
         });
         queue.try_send(body).is_ok()

@@ -217,15 +217,16 @@ impl Shell {
         }
     }
 
-    /// One turn over what peers and calls have brought. Who is about to bring more is let go first, and again as long as more comes: a turn costs
-    /// a submission to the log and a message to each peer, however much it carries. With 256 clients that makes a third of the flushes for each
-    /// write; a single caller waits for one turn of the others, who have nothing to do.
+    /// One turn over what peers and calls have brought. Calls that are about to bring more are let go first, and again as long as more comes: a
+    /// turn costs a submission to the log and a message to each peer, however much it carries. With 256 clients that makes a third of the flushes
+    /// for each write; a single caller waits for one turn of the others, who have nothing to do. What peers bring, they have gathered already.
     async fn on_inputs(
         &mut self,
         messages: &mut Vec<Incoming>,
         batches: &mut Vec<Submission>,
     ) -> Result<(), ClusterError> {
-        for _ in 0..GATHER_YIELDS_MAX {
+        let yields_max = if batches.is_empty() { 0 } else { GATHER_YIELDS_MAX };
+        for _ in 0..yields_max {
             tokio::task::yield_now().await;
             let before = messages.len() + batches.len();
             while messages.len() < TURN_MESSAGES_MAX

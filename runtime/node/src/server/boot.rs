@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::calls::stages;
 use super::chores;
 use super::cluster_fabric::{ClusterFabric, piped};
 use super::config::NodeConfig;
@@ -73,7 +74,8 @@ const BROKEN: [(bool, &str); 2] = [
 pub fn runtime(limits: &Limits) -> anyhow::Result<Runtime> {
     limits.validate()?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    Ok(builder.worker_threads(limits.call_threads as usize).enable_all().build()?)
+    builder.worker_threads(limits.call_threads as usize).on_thread_park(stages::rest);
+    Ok(builder.enable_all().build()?)
 }
 
 /// Runs a node until it is told to end: then it hands over what it owns, answers what it has begun, and closes its logs.
@@ -111,6 +113,7 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
     metrics.registry_mut().register_collector(Box::new(DiskAndNet::new(handle.clone())));
     let metrics = Arc::new(metrics);
     let space = handle.space().clone();
+    handle.peers().net().share_threads(&Handle::current())?;
     let fabric: Arc<dyn Fabric> = Arc::new(ClusterFabric::new(handle));
     let server =
         NodeServer::new(fabric.clone(), host, metrics.clone(), config.limits.clone(), config.timings.clone());
@@ -399,6 +402,9 @@ impl PeerServer for Answering {
     fn answer(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, Bytes> {
         let (server, threads) = (self.server.clone(), self.threads.clone());
         async move {
+            if Handle::current().id() == threads.id() {
+                return server.handle_peer(from, body).await;
+            }
             let answer = run_on(&threads, async move { server.handle_peer(from, body).await });
             // There is none if the node is ending.
             answer.await.unwrap_or_default()

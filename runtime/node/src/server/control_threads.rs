@@ -1,5 +1,5 @@
-//! The threads of agreement, leases and everything that passes between nodes. Guests compute on others: a node that has too much to do must
-//! still be heard, or its shards go to others that have as much.
+//! The cluster's own threads. Guests compute on others: a node that has too much to do must still be heard, or its
+//! shards go to others that have as much. Which work runs where says [`shardloom_transport::Threads`].
 
 use std::io;
 use std::panic::resume_unwind;

@@ -11,8 +11,8 @@ use crate::machine;
 
 /// The least that a disk may be told to keep free: the write-ahead log's next segment, and one step of the database of states.
 const DISK_LOW_BYTES_MIN: u64 = 64 * MIB;
-/// A write passes six tasks of these threads. On one thread they follow each other; on several they wake each
-/// other, which pays only where processors are left over.
+/// Tasks on one thread follow each other; on several they wake each other, which pays only where processors are
+/// left over.
 const PROCESSORS_PER_CLUSTER_THREAD: u64 = 4;
 /// More threads of one kind than any machine has processors.
 const THREADS_MAX: u64 = 4096;
@@ -48,9 +48,9 @@ pub struct Limits {
     /// Bytes of linear memory of all guests together; half of what the machine or the process's control group has, unless it is
     /// set. The least recently used instances go before it is reached; beyond it a guest gets no more.
     pub guests_memory_bytes_max: u64,
-    /// Threads that answer clients and run brief calls. Calls that compute for long go on elsewhere.
+    /// Threads that answer clients, run brief calls and replicate their writes. Calls that compute for long go on elsewhere.
     pub call_threads: u64,
-    /// Threads for leases, replication and all else between nodes.
+    /// Threads for the control group, and for all between nodes that the threads of calls leave waiting.
     pub cluster_threads: u64,
     /// Components compiled at once, each in a child process of its own.
     pub compilations_max: u64,

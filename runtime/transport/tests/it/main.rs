@@ -10,4 +10,5 @@ mod orderly;
 mod peers;
 mod recovery;
 mod rotation;
+mod threads;
 mod tls;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::attempt::Attempt;
 use super::outcome::{Answer, Outcome, Place};
 use super::slots::{QueueFull, Slots};
+use super::stages;
 use super::task::Job;
 use super::ticket::{Needs, Ticket};
 use super::trip::{Step, Taken};
@@ -77,6 +78,7 @@ pub async fn dispatch(
         Err(_) => timeout_at(taken.deadline, outcome).await,
         ended => ended,
     };
+    stages::step().await;
     match ended {
         Ok(Ok(Outcome::Ran { epoch, version, given, answer })) => {
             Step::Done(Ok(Answer { place: Place { node, shard, epoch, version, given }, said: answer }))

@@ -11,7 +11,7 @@
 //! messages wait, by [`places`], [`idempotency`] and [`object_key`] check the keys of a request,
 //! [`outcome`] turns what the host says into what callers hear, [`version_counts`] says how each
 //! version fares, [`records`] what is remembered of calls for people: [`traffic`] and [`last_calls`], [`failed_functions`] remembers keys that
-//! have no shard.
+//! have no shard, and [`stages`] has the calls of a busy thread take each step together.
 
 pub mod agenda;
 pub mod attempt;
@@ -43,6 +43,7 @@ pub mod request_ids;
 pub mod router;
 pub mod shared_rows;
 pub mod slots;
+pub mod stages;
 pub mod task;
 pub mod ticket;
 pub mod traffic;

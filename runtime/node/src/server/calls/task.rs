@@ -39,6 +39,7 @@ use super::opened::{Opened, OpenedStates};
 use super::outcome::{self, Outcome};
 use super::reading::Leave;
 use super::records::Called;
+use super::stages;
 use super::ticket::Needs;
 use super::version_counts::{Counts, Tally};
 use crate::server::admission::count;
@@ -108,7 +109,13 @@ impl ShardTask {
         while open || !self.gate.is_empty() {
             let over = tokio::select! {
                 job = jobs.recv(), if open && self.gate.has_room() => match job {
-                    Some(job) => self.take(job).await,
+                    Some(job) => {
+                        if jobs.is_empty() {
+                            stages::step().await;
+                        }
+                        // Boxed: most tasks are idle, and memory that was just in use is in the processor's cache.
+                        Box::pin(self.take(job)).await
+                    }
                     None => {
                         open = false;
                         0
