@@ -104,18 +104,20 @@ pub fn missing(before: &Exchange, now: &Exchange) -> Vec<String> {
         missing.push(format!("status {} in place of {}: {}", now.status, before.status, now.reply));
     }
     let lasting = if before.path == DESCRIPTION { &[][..] } else { &LASTING };
-    compare("", &before.reply, &now.reply, lasting, &mut missing);
+    compare("", &before.reply, &now.reply, Some(lasting), &mut missing);
     missing.into_iter().map(|what| format!("{} {}: {what}", before.method, before.path)).collect()
 }
 
-fn compare(at: &str, before: &Value, now: &Value, lasting: &[&str], missing: &mut Vec<String>) {
+/// `lasting` names the fields that keep their value; it is none where two different things are compared by their form.
+fn compare(at: &str, before: &Value, now: &Value, lasting: Option<&[&str]>, missing: &mut Vec<String>) {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
             for (name, value) in before {
                 let at = format!("{at}.{name}");
+                let lasts = lasting.is_some_and(|lasting| lasting.contains(&name.as_str()));
                 match now.get(name) {
                     None => missing.push(format!("{at} is missing")),
-                    Some(other) if lasting.contains(&name.as_str()) && other != value && !other.is_null() => {
+                    Some(other) if lasts && other != value && !other.is_null() => {
                         missing.push(format!("{at} is {other}, and was {value}"));
                     }
                     Some(other) => compare(&at, value, other, lasting, missing),
@@ -123,7 +125,7 @@ fn compare(at: &str, before: &Value, now: &Value, lasting: &[&str], missing: &mu
             }
         }
         (Value::Array(before), Value::Array(now)) => {
-            if now.len() < before.len() {
+            if lasting.is_some() && now.len() < before.len() {
                 missing.push(format!("{at} has {} elements, and had {}", now.len(), before.len()));
             }
             for (place, before) in before.iter().enumerate() {
@@ -136,7 +138,7 @@ fn compare(at: &str, before: &Value, now: &Value, lasting: &[&str], missing: &mu
                 // Newer entries of a log take the place of older ones, with the same fields.
                 let replaced = found.is_none() && before.get("index").is_some();
                 if let Some(now) = found.or(now.get(place)) {
-                    let lasting = if replaced { &[] } else { lasting };
+                    let lasting = lasting.filter(|_| !replaced);
                     compare(&format!("{at}[{place}]"), before, now, lasting, missing);
                 }
             }
@@ -184,5 +186,9 @@ mod tests {
             ["GET /v1/nodes: [1].version is 2, and was 1"]
         );
         assert_eq!(with(json!([{ "index": 9 }, { "index": 10 }])).len(), 2);
+
+        let before = exchange(json!([{ "index": 7, "gained": ["a"] }]));
+        let with = |index| missing(&before, &exchange(json!([{ "index": index, "gained": [] }])));
+        assert_eq!((with(7).len(), with(9).len()), (1, 0), "another entry has lists of its own");
     }
 }

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use shardloom_cluster::shards::state::{ScanLimit, StateOptions};
+use shardloom_cluster::shards::state::{Earlier, ScanLimit, StateError, StateOptions};
 use shardloom_control::Setting;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::timing::Timing;
 
-use crate::world::{WORKLOAD, World, reply_of, until};
+use crate::world::{WORKLOAD, World, reply_of, until, until_some};
 
 const SHARDS: u32 = 6;
 const ALL: ScanLimit = ScanLimit { rows: 10_000, bytes: usize::MAX };
@@ -29,16 +29,25 @@ async fn fill(world: &World, round: u32) {
     }
 }
 
-fn check(world: &World, round: u32) {
+async fn check(world: &World, round: u32) {
     for shard in 0..SHARDS {
-        let (_, state) = world.served(ShardId(shard)).unwrap();
-        let rows = state.scan(WORKLOAD, b"", None, ALL).unwrap();
+        let last = u128::from(round * 1_000_000 + 119 * 100 + shard);
+        // Shards may still be moving, also while they are read.
+        let read = || {
+            let (_, state) = world.served(ShardId(shard))?;
+            let bytes = state.bytes(WORKLOAD);
+            match (state.scan(WORKLOAD, b"", None, ALL), state.earlier(last)) {
+                (Err(StateError::NotServed), _) | (_, Err(StateError::NotServed)) => None,
+                (rows, earlier) => Some((bytes, rows.unwrap(), earlier.unwrap())),
+            }
+        };
+        let (counted, rows, earlier) = until_some("the shard is read", read).await;
         assert_eq!(rows.len(), 120, "shard {shard}");
         let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-        assert_eq!(state.bytes(WORKLOAD), bytes as u64);
+        assert_eq!(counted, bytes as u64);
         assert!(rows.iter().all(|(_, value)| value.starts_with(format!("{round} ").as_bytes())));
-        let last = u128::from(round * 1_000_000 + 119 * 100 + shard);
-        assert_eq!(reply_of(&state, last).1, format!("done {last}"));
+        let done = format!("done {last}");
+        assert!(matches!(&earlier, Earlier::Replied(_, reply) if *reply == done), "{earlier:?}");
     }
 }
 
@@ -50,7 +59,7 @@ async fn a_replica_that_was_away_gets_the_state_and_can_own_it() {
     fill(&world, 2).await;
     world.restart(1).await;
     world.gather_on(1).await;
-    check(&world, 2);
+    check(&world, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,9 +72,9 @@ async fn a_new_owner_without_the_log_takes_the_state_from_the_source() {
     world.restart(1).await;
     world.kill(0).await;
     world.wait_until_served().await;
-    check(&world, 2);
+    check(&world, 2).await;
     fill(&world, 3).await;
-    check(&world, 3);
+    check(&world, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +99,7 @@ async fn a_node_whose_state_is_damaged_starts_anew_and_gets_it_from_its_peers() 
         world.wait_until_whole().await;
     }
     world.gather_on(2).await;
-    check(&world, 1);
+    check(&world, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,14 +113,14 @@ async fn a_newcomer_gets_replicas_with_all_their_state_and_others_give_theirs_up
     .await;
     fill(&world, 2).await;
     world.wait_until_whole().await;
-    check(&world, 2);
+    check(&world, 2).await;
     // Every node knows its disk again, with what it has given up and what it has got.
     for node in 0..4 {
         world.kill(node).await;
     }
     world.restart_all().await;
     world.wait_until_served().await;
-    check(&world, 2);
+    check(&world, 2).await;
     for node in 0..4 {
         let aside = world.data(node).join("state.db.damaged-1");
         assert!(!aside.exists(), "node {node} took its state for damaged");

@@ -35,8 +35,16 @@ pub(crate) const WORKLOAD: &str = "kv";
 
 /// Waits for a condition.
 pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
+    until_some(what, || condition().then_some(())).await;
+}
+
+/// The same, for something that is found.
+pub(crate) async fn until_some<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
-    while !condition() {
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
         assert!(Instant::now() < deadline, "in vain: {what}");
         tokio::time::sleep(POLL).await;
     }
@@ -161,6 +169,8 @@ impl World {
 
     async fn join(&mut self, node: usize) {
         let founder = self.handle(0);
+        // A token counts as expired where it is applied by a node that does not follow the log closely yet.
+        until("the founder has a lease", || founder.serving().lease_live()).await;
         let on = &self.places[0].running.as_ref().unwrap().runtime;
         let token = on
             .spawn(
