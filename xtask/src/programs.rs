@@ -12,7 +12,7 @@ use crate::step::{self, Step};
 
 /// Packages whose test programs read nothing of the repository, and start nothing that is built here: as long
 /// as such a program is the same, it passes again.
-const ALONE: [&str; 10] = [
+const ALONE: [&str; 11] = [
     "runtime/api",
     "runtime/cluster",
     "runtime/control",
@@ -21,6 +21,7 @@ const ALONE: [&str; 10] = [
     "runtime/protocol",
     "runtime/sharding",
     "runtime/store",
+    "runtime/threads",
     "runtime/transport",
     "tests/simulation",
 ];

@@ -10,14 +10,14 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest, Sha256};
-use tokio::net::TcpStream;
+use shardloom_threads::Socket;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::pem::{missing, tidied};
 
 /// A TCP connection with TLS on it.
-pub type TlsStream = tokio_rustls::server::TlsStream<TcpStream>;
+pub type TlsStream = tokio_rustls::server::TlsStream<Socket>;
 
 /// The longest that a client may take for its handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -124,7 +124,7 @@ impl Acceptor {
     ///
     /// # Cancel safety
     /// Dropping the future closes the connection.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream> {
+    pub async fn accept(&self, stream: Socket) -> io::Result<TlsStream> {
         match timeout(HANDSHAKE_MAX, self.acceptor.accept(stream)).await {
             Ok(accepted) => accepted,
             Err(_) => {

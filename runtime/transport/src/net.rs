@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quinn::Endpoint;
 use shardloom_sharding::ids::NodeId;
+use shardloom_threads::CallThreads;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -149,22 +150,23 @@ impl PeerNet {
     ///
     /// # Errors
     /// When the net is closed, or the process has no file descriptor left.
-    pub fn share_threads(&self, calls: &Handle) -> Result<(), TransportError> {
+    pub fn share_threads(&self, calls: CallThreads) -> Result<(), TransportError> {
         let Inner { threads, udp, address, .. } = &*self.inner;
         let (threads, udp) = (threads.clone(), udp.upgrade().ok_or(TransportError::Closed)?);
         if !threads.set_calls(calls.clone()) {
             return Ok(());
         }
-        let looked_at = Arc::clone(&udp);
+        udp.wait_on(calls.in_use())
+            .map_err(|error| TransportError::Bind { address: *address, reason: error.to_string() })?;
         self.inner.spawn(async move {
             loop {
                 sleep(TAKE_OVER_EVERY).await;
                 threads.take_over();
-                looked_at.look();
+                // Where it fails, the threads before go on waiting until the next try.
+                let _ = udp.wait_on(calls.in_use());
+                udp.look();
             }
-        })?;
-        udp.wait_on(calls)
-            .map_err(|error| TransportError::Bind { address: *address, reason: error.to_string() })
+        })
     }
 
     /// Where the port is.

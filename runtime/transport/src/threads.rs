@@ -19,6 +19,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, poll_fn};
 use futures::task::AtomicWaker;
+use shardloom_threads::{CallThreads, follow};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -41,7 +42,7 @@ pub struct Threads(Arc<Inner>);
 struct Inner {
     own: Handle,
     /// Until it is set, everything runs on the cluster's threads.
-    calls: OnceLock<Handle>,
+    calls: OnceLock<CallThreads>,
     shared: Mutex<Vec<Weak<Wakers>>>,
 }
 
@@ -56,13 +57,13 @@ impl Threads {
         &self.0.own
     }
 
-    /// The threads of calls, once they are known.
+    /// The threads that calls run on at the moment, once they are known.
     pub(crate) fn calls(&self) -> Option<&Handle> {
-        self.0.calls.get()
+        self.0.calls.get().map(CallThreads::in_use)
     }
 
     /// Says whether they were unknown before. From then on [`Threads::take_over`] is due.
-    pub(crate) fn set_calls(&self, calls: Handle) -> bool {
+    pub(crate) fn set_calls(&self, calls: CallThreads) -> bool {
         self.0.calls.set(calls).is_ok()
     }
 
@@ -221,7 +222,7 @@ impl<T: Send + 'static> Future for OwnSide<T> {
         IS_OWN.set(true);
         task.wakers.own_side.register(context.waker());
         if let Some(calls) = threads.calls().filter(|_| call_side.is_empty()) {
-            call_side.spawn_on(Arc::clone(task).run_call_side(threads.own().clone()), calls);
+            call_side.spawn_on(follow(Arc::clone(task).run_call_side(threads.own().clone())), calls);
         }
         if !task.poll() {
             return Poll::Pending;

@@ -13,15 +13,15 @@ use quinn::udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, Id};
 
 /// A socket whose packets wake threads that can be changed.
 #[derive(Debug)]
 pub(crate) struct Udp {
     socket: UdpSocket,
     state: UdpSocketState,
-    /// The same socket, known to the threads that wait for packets.
-    readable: Mutex<AsyncFd<UdpSocket>>,
+    /// The threads that wait for packets, and the same socket as they know it.
+    readable: Mutex<(Id, AsyncFd<UdpSocket>)>,
     reader: AtomicWaker,
     /// Whether the next read is tried even if no packet was reported.
     reads_anyway: AtomicBool,
@@ -34,7 +34,7 @@ impl Udp {
     pub(crate) fn new(socket: UdpSocket) -> io::Result<Udp> {
         Ok(Udp {
             state: UdpSocketState::new((&socket).into())?,
-            readable: Mutex::new(watched(&socket, Interest::READABLE)?),
+            readable: Mutex::new((Handle::current().id(), watched(&socket, Interest::READABLE)?)),
             socket,
             reader: AtomicWaker::new(),
             reads_anyway: AtomicBool::new(false),
@@ -44,10 +44,12 @@ impl Udp {
 
     /// Has packets wake these threads, and no others.
     pub(crate) fn wait_on(&self, threads: &Handle) -> io::Result<()> {
-        let _entered = threads.enter();
-        let readable = watched(&self.socket, Interest::READABLE)?;
-        *self.readable.lock().unwrap_or_else(PoisonError::into_inner) = readable;
-        self.reader.wake();
+        let mut readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        if readable.0 != threads.id() {
+            let _entered = threads.enter();
+            *readable = (threads.id(), watched(&self.socket, Interest::READABLE)?);
+            self.reader.wake();
+        }
         Ok(())
     }
 
@@ -93,7 +95,7 @@ impl AsyncUdpSocket for Udp {
             self.reads_anyway.fetch_or(count == batch, Ordering::Relaxed);
             return Poll::Ready(Ok(count));
         }
-        let readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, readable) = &*self.readable.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             // It fails once the threads of calls have ended, and `look` goes on.
             let Ok(mut reported) = ready!(readable.poll_read_ready(context)) else { return Poll::Pending };

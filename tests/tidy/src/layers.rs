@@ -21,7 +21,7 @@ const HOMES: [(&str, &str); 12] = [
 ];
 
 /// The crates of the runtime, and for each the others that it may name.
-const MAY_NAME: [(&str, &[&str]); 13] = [
+const MAY_NAME: [(&str, &[&str]); 14] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
     ("runtime/objects", &["sharding", "protocol"]),
@@ -29,7 +29,8 @@ const MAY_NAME: [(&str, &[&str]); 13] = [
     ("runtime/api", &["sharding", "protocol", "control"]),
     ("runtime/page", &[]),
     ("runtime/store", &["sharding", "protocol"]),
-    ("runtime/transport", &["sharding", "protocol"]),
+    ("runtime/threads", &[]),
+    ("runtime/transport", &["sharding", "protocol", "threads"]),
     ("runtime/discovery", &[]),
     ("runtime/host", &["sharding", "protocol", "objects"]),
     ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "transport", "host"]),
@@ -45,6 +46,7 @@ const MAY_NAME: [(&str, &[&str]); 13] = [
             "cli",
             "page",
             "store",
+            "threads",
             "transport",
             "discovery",
             "host",

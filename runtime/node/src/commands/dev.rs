@@ -14,7 +14,7 @@ use shardloom_cli::credentials::{Credentials, bare_token};
 use shardloom_cli::watch::Watch;
 use shardloom_cli::{Global, descriptors, output, progress};
 use shardloom_cluster::ClusterError;
-use tokio::runtime::Runtime;
+use shardloom_threads::CallRuntime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -173,7 +173,7 @@ fn ignores_hang_ups() -> bool {
 /// The nodes of this process.
 struct Cluster<'a> {
     home: &'a Home<'a>,
-    runtime: Runtime,
+    runtime: CallRuntime,
     /// Each with its number.
     nodes: JoinSet<(u16, anyhow::Result<()>)>,
     shutdown: CancellationToken,

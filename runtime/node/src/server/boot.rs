@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
-use axum::serve::ListenerExt;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -22,14 +21,13 @@ use shardloom_host::{Compiler, Host, HostOptions};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::{DataDir, SpaceMarks, WalOptions};
+use shardloom_threads::{CallRuntime, CallThreads, follow};
 use shardloom_transport::Tunnel;
 use tokio::net::TcpListener;
-use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::calls::stages;
 use super::chores;
 use super::cluster_fabric::{ClusterFabric, piped};
 use super::config::NodeConfig;
@@ -40,6 +38,7 @@ use super::endings::Endings;
 use super::fabric::Fabric;
 use super::http::connection::Carrier;
 use super::http::early;
+use super::http::listener::PlainListener;
 use super::http::routes;
 use super::limits::Limits;
 use super::meeting::Discovered;
@@ -49,6 +48,7 @@ use super::node_server::NodeServer;
 use super::observe;
 use super::rescue_token;
 use super::secret;
+use super::threads_in_use::ThreadsInUse;
 use super::tls::TlsListener;
 use crate::machine;
 use shardloom_api::text::saved;
@@ -71,11 +71,9 @@ const BROKEN: [(bool, &str); 2] = [
 ///
 /// # Errors
 /// If a limit is out of its range, or the system has no threads left.
-pub fn runtime(limits: &Limits) -> anyhow::Result<Runtime> {
+pub fn runtime(limits: &Limits) -> anyhow::Result<CallRuntime> {
     limits.validate()?;
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(limits.call_threads as usize).on_thread_park(stages::rest);
-    Ok(builder.enable_all().build()?)
+    CallRuntime::start(limits.call_threads as usize).context("no threads for calls")
 }
 
 /// Runs a node until it is told to end: then it hands over what it owns, answers what it has begun, and closes its logs.
@@ -111,9 +109,10 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
     let host = open_host(&config).context("cannot open components/")?;
     let mut metrics = Metrics::default();
     metrics.registry_mut().register_collector(Box::new(DiskAndNet::new(handle.clone())));
+    metrics.registry_mut().register_collector(Box::new(ThreadsInUse(CallThreads::current())));
     let metrics = Arc::new(metrics);
     let space = handle.space().clone();
-    handle.peers().net().share_threads(&Handle::current())?;
+    handle.peers().net().share_threads(CallThreads::current())?;
     let fabric: Arc<dyn Fabric> = Arc::new(ClusterFabric::new(handle));
     let server =
         NodeServer::new(fabric.clone(), host, metrics.clone(), config.limits.clone(), config.timings.clone());
@@ -123,17 +122,13 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
     let keys = config.data.join(SECRET_KEYS_FILE);
     server.guests.secrets().keys().open(keys.clone()).with_context(|| keys.display().to_string())?;
     server.router.records.traces.begin(&config.traces, fabric.view().this_node)?;
-    cluster.serve(Arc::new(Answering { server: server.clone(), threads: Handle::current() }));
+    cluster.serve(Arc::new(Answering { server: server.clone(), threads: CallThreads::current() }));
     let mut tasks = JoinSet::new();
     tasks.spawn(early.hand_on(routes));
     let serving = server.clone();
     match config.listen.https() {
         None => {
-            // Small replies must not wait for the acknowledgement of the one before.
-            let listener = listener.tap_io(|connection| {
-                let _ = connection.set_nodelay(true);
-            });
-            tasks.spawn(async move { serving.serve(listener, Carrier::Plain).await });
+            tasks.spawn(async move { serving.serve(PlainListener(listener), Carrier::Plain).await });
         }
         Some((certificate, key)) => {
             let tls = TlsListener::open(listener, certificate, key, server.certificate.clone())?;
@@ -184,7 +179,9 @@ async fn meet_people(
     let _ = server.admin.port.set(address.port());
     let serving = Arc::clone(server);
     match config.listen.https() {
-        None => tasks.spawn(async move { serving.serve_people(listener, Carrier::Plain).await }),
+        None => {
+            tasks.spawn(async move { serving.serve_people(PlainListener(listener), Carrier::Plain).await })
+        }
         Some((certificate, key)) => {
             let tls = TlsListener::open(listener, certificate, key, server.certificate.clone())?;
             tasks.spawn(async move { serving.serve_people(tls, Carrier::Tls).await })
@@ -395,17 +392,17 @@ fn open_host(config: &NodeConfig) -> anyhow::Result<Host> {
 /// The server, for peers: what they ask for may keep its threads busy, and not those that it comes by.
 struct Answering {
     server: Arc<NodeServer>,
-    threads: Handle,
+    threads: CallThreads,
 }
 
 impl PeerServer for Answering {
     fn answer(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, Bytes> {
         let (server, threads) = (self.server.clone(), self.threads.clone());
         async move {
-            if Handle::current().id() == threads.id() {
+            if threads.are_current() {
                 return server.handle_peer(from, body).await;
             }
-            let answer = run_on(&threads, async move { server.handle_peer(from, body).await });
+            let answer = run_on(threads.in_use(), async move { server.handle_peer(from, body).await });
             // There is none if the node is ending.
             answer.await.unwrap_or_default()
         }
@@ -415,7 +412,8 @@ impl PeerServer for Answering {
     fn tunnel(&self, from: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()> {
         let (server, threads) = (self.server.clone(), self.threads.clone());
         async move {
-            let _ = run_on(&threads, async move { server.handle_pipe(from, piped(tunnel)).await }).await;
+            let piping = follow(async move { server.handle_pipe(from, piped(tunnel)).await });
+            let _ = run_on(threads.in_use(), piping).await;
         }
         .boxed()
     }

@@ -69,6 +69,7 @@ pub mod serving;
 mod span_ids;
 pub mod state;
 pub mod state_of_names;
+mod threads_in_use;
 pub mod timers;
 mod tls;
 mod token_ends;

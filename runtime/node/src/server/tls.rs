@@ -13,6 +13,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::certificate_end::CertificateEnd;
+use super::http::listener::PlainListener;
 
 /// Handshakes under way at most: each costs a signature, and strangers may begin as many as they like.
 const HANDSHAKES_MAX: usize = 256;
@@ -25,7 +26,7 @@ type Read = (PemFiles, Result<Option<Acceptor>, HttpsError>);
 
 /// A TCP listener with TLS on it. Slow handshakes hold up nobody else.
 pub(super) struct TlsListener {
-    listener: TcpListener,
+    listener: PlainListener,
     acceptor: Acceptor,
     handshakes: JoinSet<io::Result<(TlsStream, SocketAddr)>>,
     look: Interval,
@@ -52,7 +53,7 @@ impl TlsListener {
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let files = Some(PemFiles::new(certificate, key));
         Ok(TlsListener {
-            listener,
+            listener: PlainListener(listener),
             acceptor,
             handshakes: JoinSet::new(),
             look,
@@ -91,11 +92,9 @@ impl Listener for TlsListener {
     async fn accept(&mut self) -> (TlsStream, SocketAddr) {
         loop {
             tokio::select! {
-                (stream, address) = Listener::accept(&mut self.listener),
+                (stream, address) = self.listener.accept(),
                     if self.handshakes.len() < HANDSHAKES_MAX =>
                 {
-                    // Small replies must not wait for the acknowledgement of the one before.
-                    let _ = stream.set_nodelay(true);
                     let acceptor = self.acceptor.clone();
                     self.handshakes.spawn(async move { Ok((acceptor.accept(stream).await?, address)) });
                 }

@@ -22,7 +22,7 @@ impl Calls {
     fn of(node: &Node) -> Calls {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name(CALLS).enable_all().build();
         let runtime = runtime.unwrap();
-        node.net.share_threads(runtime.handle()).unwrap();
+        node.net.share_threads(runtime.handle().clone().into()).unwrap();
         Calls(Some(runtime))
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use shardloom_threads::Socket;
 use shardloom_transport::https::{Acceptor, HttpsError, PemFiles};
 use shardloom_transport::outside::{OutsideError, Trust};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -36,12 +37,12 @@ async fn a_client_that_trusts_the_certificate_talks_and_one_that_speaks_plain_ht
     let listener = TcpListener::bind(anywhere()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = async {
-        let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
+        let mut stream = acceptor.accept(Socket::new(listener.accept().await.unwrap().0)).await.unwrap();
         let mut asked = [0; 4];
         stream.read_exact(&mut asked).await.unwrap();
         stream.write_all(&asked).await.unwrap();
         stream.shutdown().await.unwrap();
-        let plain = acceptor.accept(listener.accept().await.unwrap().0).await;
+        let plain = acceptor.accept(Socket::new(listener.accept().await.unwrap().0)).await;
         assert!(plain.is_err());
     };
     let client = async {
@@ -102,7 +103,7 @@ async fn a_host_outside_must_prove_its_name_by_an_authority_that_is_trusted() {
     for (trust, name, proven) in
         [(&trusted, "localhost", true), (&trusted, "other.test", false), (&untrusted, "localhost", false)]
     {
-        let server = async { acceptor.accept(listener.accept().await.unwrap().0).await.is_ok() };
+        let server = async { acceptor.accept(Socket::new(listener.accept().await.unwrap().0)).await.is_ok() };
         let client = async {
             let tcp = TcpStream::connect(address).await.unwrap();
             trust.secure(name, tcp).await

@@ -48,6 +48,7 @@ mod secrets;
 mod sick;
 mod streaming;
 mod telling;
+mod threads;
 mod timers;
 mod tokens;
 mod trouble;

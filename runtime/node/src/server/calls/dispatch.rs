@@ -6,13 +6,13 @@ use std::time::Duration;
 use shardloom_protocol::call::Executed;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::tasks::TaskName;
+use shardloom_threads::stages;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::attempt::Attempt;
 use super::outcome::{Answer, Outcome, Place};
 use super::slots::{QueueFull, Slots};
-use super::stages;
 use super::task::Job;
 use super::ticket::{Needs, Ticket};
 use super::trip::{Step, Taken};

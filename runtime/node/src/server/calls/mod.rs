@@ -10,8 +10,8 @@
 //! [`errand`] says what is done in a call's turn, `introduced` what a component is told of its caller, [`agenda`] when timers are due, [`undelivered`] where
 //! messages wait, by [`places`], [`idempotency`] and [`object_key`] check the keys of a request,
 //! [`outcome`] turns what the host says into what callers hear, [`version_counts`] says how each
-//! version fares, [`records`] what is remembered of calls for people: [`traffic`] and [`last_calls`], [`failed_functions`] remembers keys that
-//! have no shard, and [`stages`] has the calls of a busy thread take each step together.
+//! version fares, [`records`] what is remembered of calls for people: [`traffic`] and [`last_calls`], and [`failed_functions`] remembers keys that
+//! have no shard.
 
 pub mod agenda;
 pub mod attempt;
@@ -43,7 +43,6 @@ pub mod request_ids;
 pub mod router;
 pub mod shared_rows;
 pub mod slots;
-pub mod stages;
 pub mod task;
 pub mod ticket;
 pub mod traffic;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use shardloom_control::Level;
 use shardloom_host::{IncomingBody, Part, Streams, fields};
+use shardloom_threads::follow;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, split};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{timeout, timeout_at};
@@ -52,7 +53,7 @@ pub(super) async fn pass_on(
     // Whoever asks again after this one finds them used up.
     let Some(streams) = exchange.take() else { return Step::Again };
     let (head, at_head) = oneshot::channel();
-    tasks.spawn(carry(pipe, (call, formats), streams, head));
+    tasks.spawn(follow(carry(pipe, (call, formats), streams, head)));
     let came = tokio::select! {
         biased;
         came = timeout_at(deadline, at_head) => came,

@@ -8,6 +8,7 @@ use shardloom_host::memory_is_short;
 use shardloom_protocol::peer::ShardLoad;
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::tasks::{Given, TaskName, TaskQueue, Tasks};
+use shardloom_threads::follow;
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
@@ -167,7 +168,7 @@ impl Slots {
         };
         let of_shard = (Arc::clone(&slot.load), Arc::clone(&slot.states));
         let task = ShardTask::new(Arc::clone(&self.context), shard, of_shard, Box::new(finished));
-        self.tracker.spawn(task.run(queue));
+        self.tracker.spawn(follow(task.run(queue)));
         Jobs(jobs)
     }
 

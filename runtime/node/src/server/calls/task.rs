@@ -27,6 +27,7 @@ use shardloom_objects::replies::Idempotent;
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Position, ShardId};
+use shardloom_threads::stages;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::attempt::Attempt;
@@ -39,7 +40,6 @@ use super::opened::{Opened, OpenedStates};
 use super::outcome::{self, Outcome};
 use super::reading::Leave;
 use super::records::Called;
-use super::stages;
 use super::ticket::Needs;
 use super::version_counts::{Counts, Tally};
 use crate::server::admission::count;

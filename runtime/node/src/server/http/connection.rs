@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use shardloom_threads::follow;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -133,12 +134,12 @@ where
             () = quiet => break,
             ((io, from), room) = accepted => {
                 let (routes, bounds, endings) = (routes.clone(), bounds.clone(), endings.clone());
-                connections.spawn(async move {
+                connections.spawn(follow(async move {
                     bounds.waits.open.inc();
                     serve_one((io, from), routes, &bounds, &endings).await;
                     bounds.waits.open.dec();
                     drop(room);
-                });
+                }));
             }
             // Ended ones are taken out as they end, so that the set does not grow.
             Some(_) = connections.join_next() => {}

@@ -29,6 +29,7 @@ mod forwarded;
 mod grpc;
 pub mod headers;
 mod hosts;
+pub(super) mod listener;
 mod login;
 pub mod logs;
 pub mod messages;

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::task::AtomicWaker;
 use hyper::body::{Frame, SizeHint};
 use hyper::rt::Executor;
+use shardloom_threads::follow;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
@@ -46,12 +47,12 @@ impl Streams {
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Streams {
     fn execute(&self, stream: F) {
         let (out, idle_max) = (Arc::<Out>::default(), self.idle_max);
-        self.tasks.spawn(async move {
+        self.tasks.spawn(follow(async move {
             tokio::select! {
                 () = OUT.scope(Arc::clone(&out), stream) => {}
                 () = out.stands_still(idle_max) => {}
             }
-        });
+        }));
     }
 }
 

@@ -8,6 +8,7 @@ use shardloom_host::{Broken, CallEnd, CallError, Request, StateView, Streams};
 use shardloom_objects::object::placed;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_sharding::ids::ShardId;
+use shardloom_threads::follow;
 use tokio::sync::oneshot;
 
 use super::{
@@ -47,7 +48,7 @@ impl ShardTask {
             counts: self.counts.clone(),
         };
         let (head, at_head) = oneshot::channel();
-        self.context.streams.spawn(guest.run(to_host(request), streams, until, view, head));
+        self.context.streams.spawn(follow(guest.run(to_host(request), streams, until, view, head)));
         let CallEnd { result, writes } = at_head.await.unwrap_or_else(|_| CallEnd {
             result: Err(CallError::Host("the node is ending".into())),
             writes: Vec::new(),

@@ -1,11 +1,13 @@
-//! On a busy thread calls go in stages: many are read, then many run, then many are answered.
+//! On a busy thread of the pool calls go in stages: many are read, then many run, then many are answered.
 //!
-//! tokio runs a task that was just woken before all others. So each call would pass all its code alone, which is more
-//! than the processor's caches hold, and each reply would wake its caller alone.
+//! There tokio runs a task that was just woken before all others. So each call would pass all its code alone,
+//! which is more than the processor's caches hold, and each reply would wake its caller alone.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
+
+use crate::side::Side;
 
 /// So many steps of a thread that has rested go straight on: those of one call. To queue a call that is alone would
 /// only wake another thread.
@@ -17,13 +19,17 @@ thread_local! {
 }
 
 /// Notes that this thread has nothing to do.
-pub fn rest() {
+pub(crate) fn rest() {
     STRAIGHT_STEPS.set(STRAIGHT_STEPS_MAX);
 }
 
 /// Goes behind the tasks that are ready to run, if this thread is busy. Unlike tokio's `yield_now` it does not wait
 /// for a look at the sockets.
-pub(super) async fn step() {
+pub async fn step() {
+    // The single thread takes its tasks in order as it is.
+    if Side::here() == Side::Single {
+        return;
+    }
     if let Some(left) = STRAIGHT_STEPS.get().checked_sub(1) {
         return STRAIGHT_STEPS.set(left);
     }
@@ -49,13 +55,12 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::server::limits::Limits;
-    use crate::server::runtime;
+    use crate::CallRuntime;
 
     fn on_thread_of_calls<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> T {
-        let runtime = runtime(&Limits { call_threads: 1, ..Limits::default() }).unwrap();
+        let runtime = CallRuntime::start(1).unwrap();
         runtime
-            .block_on(runtime.spawn(async { timeout(Duration::from_secs(30), task).await }))
+            .block_on(runtime.handle().spawn(async { timeout(Duration::from_secs(30), task).await }))
             .unwrap()
             .unwrap()
     }

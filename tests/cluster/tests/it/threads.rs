@@ -1,0 +1,40 @@
+//! Calls move between a node's single thread and its pool, and no caller notices.
+
+use anyhow::{Result, ensure};
+use shardloom_harness::Options;
+use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::load::Load;
+
+/// More than two: then a full machine does not keep calls on the single thread.
+const POOL_THREADS: u64 = 4;
+/// Enough to fill a thread of each node.
+const CLIENTS: usize = 48;
+
+fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
+    (0..cluster.size()).try_for_each(|node| {
+        cluster.wait("the threads that calls need", READY_MAX, |cluster| {
+            let in_use: u64 = cluster.metric(node, "shardloom_call_threads_in_use")?;
+            ensure!(in_use == threads, "node {node} uses {in_use}, not {threads}");
+            Ok(())
+        })
+    })
+}
+
+#[test]
+fn a_load_moves_calls_to_the_pool_and_each_counts_once() {
+    let flags = vec!["--set".to_owned(), format!("limits.call_threads={POOL_THREADS}")];
+    check(Options::of(3).map(|options| Options { flags, ..options }), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        for name in ["first", "second"] {
+            wait_until_in_use(cluster, 1)?;
+            let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+            let load = Load::new("counter", nodes, CLIENTS, name);
+            let ((), tally) = load.during(|| {
+                wait_until_in_use(cluster, POOL_THREADS)?;
+                load.more(5, READY_MAX)
+            })?;
+            tally.verdict()?;
+        }
+        Ok(())
+    });
+}
