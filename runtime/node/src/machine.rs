@@ -15,6 +15,13 @@ pub fn memory_bytes() -> u64 {
     bounds.chain(machine).min().unwrap_or(UNTOLD)
 }
 
+/// Has this process do without huge pages. The allocator spreads little data over much room, and each huge page that it
+/// touches stays whole in memory: a node would take half as much again, for calls that are 2 % faster.
+pub fn use_small_pages() {
+    // A kernel that refuses it costs memory, nothing else.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
 /// `MemTotal` of `/proc/meminfo`, which counts in KiB.
 fn total(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;

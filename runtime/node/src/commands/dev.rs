@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::dev_home::Home;
 use crate::server::config::{Bootstrap, Join, Listen, LogFormat, NodeConfig};
-use crate::{log, server};
+use crate::{log, machine, server};
 
 /// The most nodes: each needs ports, sockets and logs of its own.
 const NODES_MAX: u16 = 64;
@@ -62,6 +62,7 @@ impl Dev {
     pub(super) fn run(self, _global: &Global) -> anyhow::Result<()> {
         let _log = log::start(LogFormat::Text, "warn,openraft=off");
         descriptors::raise_limit();
+        machine::use_small_pages();
         match &self.data {
             Some(data) => self.run_in(data).map(drop),
             None => {

@@ -17,7 +17,7 @@ use toml::{Table, Value};
 
 use super::node_config;
 use crate::server::config::{GOSSIP_PORT, NodeConfig, PEER_PORT};
-use crate::{log, server};
+use crate::{log, machine, server};
 
 /// What is logged where SHARDLOOM_LOG says nothing. The consensus library repeats itself at each try to reach a peer that
 /// is gone, as errors: we say that ourselves, once.
@@ -358,6 +358,7 @@ const LET_GO_MAX: Duration = Duration::from_secs(5);
 fn run_here(config: NodeConfig) -> anyhow::Result<()> {
     let _log = log::start(config.log_format, LOG_LEVEL);
     descriptors::raise_limit();
+    machine::use_small_pages();
     let runtime = server::runtime(&config.limits)?;
     let ended = runtime.block_on(async {
         let shutdown = CancellationToken::new();
