@@ -62,6 +62,9 @@ pub(crate) const MESSAGE_BYTES_MAX: u32 = 1 << 20;
 /// The niceness of the child, so that everything else on the machine comes first.
 const NICENESS: i32 = 10;
 
+/// The child writes no files. Only in the build that `cargo xtask package` trains it writes what it has counted.
+const FILE_BYTES_MAX: u64 = if option_env!("SHARDLOOM_TRAINING").is_some() { 1 << 30 } else { 0 };
+
 /// Runs the compile child to its end; for the `main` of the program that [`Compiler`](crate::Compiler) names.
 pub fn compile_child_main() -> ExitCode {
     match serve(&mut io::stdin().lock(), &mut io::stdout().lock()) {
@@ -98,7 +101,7 @@ fn bound_this_process(job: &CompileJob) -> io::Result<()> {
         // At its second bound a process is ended as if memory had run out.
         (Resource::Cpu, job.cpu_s, job.cpu_s + 1),
         (Resource::Core, 0, 0),
-        (Resource::Fsize, 0, 0),
+        (Resource::Fsize, FILE_BYTES_MAX, FILE_BYTES_MAX),
     ];
     for (resource, bound, maximum) in bounds {
         setrlimit(resource, Rlimit { current: Some(bound), maximum: Some(maximum) })?;

@@ -1,14 +1,17 @@
-//! `cargo xtask package`: what people install, one kind a file. The same input gives the same bytes.
+//! `cargo xtask package`: what people install, one kind a file. The same binary and commit give the same
+//! bytes.
 //!
 //! Texts that go into packages as they are lie in `xtask/package`.
 
 mod archive;
+mod building;
 mod chart;
 mod contents;
 mod deb;
 mod image;
 mod program;
 mod tarball;
+mod training;
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,6 +22,7 @@ use clap::{Args, ValueEnum};
 use shardloom_harness::artefacts;
 
 use self::archive::Files;
+use self::building::Building;
 use self::program::{Architecture, Program};
 use crate::wasm_target::output;
 
@@ -45,6 +49,9 @@ pub(crate) struct Package {
     /// Build for this architecture [default: that of this machine]
     #[arg(long, conflicts_with = "binary")]
     arch: Option<Architecture>,
+    /// Build once, without a profile: in half the time, for a slower binary. So it is for another architecture, too.
+    #[arg(long, conflicts_with = "binary")]
+    no_training: bool,
     /// Where the packages go [default: target/packages]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -108,11 +115,18 @@ impl Package {
         Ok(())
     }
 
+    fn build(&self) -> Result<PathBuf> {
+        let native = Architecture::native()?;
+        let architecture = self.arch.unwrap_or(native);
+        let building = Building::new(architecture)?;
+        let binary =
+            if self.no_training || architecture != native { building.plain() } else { building.trained() }?;
+        println!("{}", binary.display());
+        Ok(binary)
+    }
+
     fn input(&self, version: &str, time: u64) -> Result<Input> {
-        let binary = match (&self.binary, self.arch) {
-            (Some(binary), _) => binary.clone(),
-            (None, architecture) => program::build(architecture.map_or_else(Architecture::native, Ok)?)?,
-        };
+        let binary = self.binary.clone().map_or_else(|| self.build(), Ok)?;
         let work = tempfile::tempdir()?;
         let program = Program::open(&binary, work.path())?;
         let own = program.says(&["--version"])?;

@@ -1,27 +1,12 @@
-//! The binary that goes into packages: built or given, without symbols, and what it needs of a system.
+//! The binary that goes into packages: without symbols, and what it needs of a system.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
-use shardloom_harness::artefacts;
 
-use crate::step;
-use crate::wasm_target::{output, run, succeeds};
-
-/// What keeps a static binary from loading libraries of its machine when it looks names up.
-const RESOLVER: &str = "xtask/package/resolver.c";
-/// Stands between cargo and the compiler. Only linking the binary differs from other builds, so all else is
-/// shared with them; flags that cargo is told would have every crate compiled again.
-const LINKING: &str = r#"#!/bin/sh
-case " $* " in
-*" --crate-name shardloom "*" --crate-type bin "*)
-    exec "$@" -C target-feature=+crt-static -C link-arg="{resolver}" ;;
-esac
-exec "$@"
-"#;
+use crate::wasm_target::{output, run};
 
 /// A processor's architecture, by the name that Debian and container images have for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -48,7 +33,7 @@ impl Architecture {
     }
 
     /// As compilers call it.
-    fn machine(self) -> &'static str {
+    pub(super) fn machine(self) -> &'static str {
         match self {
             Self::Amd64 => "x86_64",
             Self::Arm64 => "aarch64",
@@ -56,7 +41,7 @@ impl Architecture {
     }
 
     /// A program of the compiler's for this architecture: `name` for this machine's own.
-    fn tool(self, name: &str) -> Result<String> {
+    pub(super) fn tool(self, name: &str) -> Result<String> {
         let foreign = || format!("{}-linux-gnu-{}", self.machine(), if name == "cc" { "gcc" } else { name });
         Ok(if self == Self::native()? { name.to_owned() } else { foreign() })
     }
@@ -134,48 +119,6 @@ fn libraries(binary: &Path) -> Result<Vec<PathBuf>> {
     ensure!(!lines.contains("not found"), "{} lacks libraries here:\n{lines}", binary.display());
     let paths = lines.lines().filter_map(|line| line.split_whitespace().find(|word| word.starts_with('/')));
     Ok(paths.map(PathBuf::from).collect())
-}
-
-/// Builds a static binary for release, and returns it.
-pub(super) fn build(architecture: Architecture) -> Result<PathBuf> {
-    let machine = architecture.machine();
-    let (compiler, target) = (architecture.tool("cc")?, format!("{machine}-unknown-linux-gnu"));
-    let foreign = architecture != Architecture::native()?;
-    if foreign {
-        let library = output(Command::new("rustc").args(["--print", "target-libdir", "--target", &target]))?;
-        ensure!(
-            Path::new(&library).exists() && succeeds(Command::new(&compiler).arg("--version")),
-            "this toolchain does not build for {}: run `rustup target add {target}`, and install {compiler} \
-             (Debian's gcc-{}-linux-gnu)",
-            architecture.name(),
-            machine.replace('_', "-"),
-        );
-    }
-    let directory = artefacts::workspace().join("target");
-    fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-    let resolver = directory.join(format!("resolver-{machine}.o"));
-    step::program(&compiler, ["-c", "-O2", RESOLVER, "-o", &resolver.display().to_string()]).run()?;
-    let linking = directory.join(format!("rustc-static-{machine}"));
-    fs::write(&linking, LINKING.replace("{resolver}", &resolver.display().to_string()))?;
-    fs::set_permissions(&linking, fs::Permissions::from_mode(0o755))?;
-
-    // With the features of the whole workspace, as everywhere: what was built for release need not be built
-    // again.
-    let words = ["build", "--release", "--locked", "--workspace", "--bin", "shardloom", "--target-dir"];
-    let mut words: Vec<String> = words.map(str::to_owned).into();
-    words.push(directory.display().to_string());
-    let mut built = directory;
-    if foreign {
-        words.extend(["--target".to_owned(), target.clone()]);
-        built = built.join(&target);
-    }
-    let mut build = step::cargo(words).env("RUSTC_WORKSPACE_WRAPPER", &linking);
-    if foreign {
-        let linker = format!("CARGO_TARGET_{}_LINKER", target.to_uppercase().replace('-', "_"));
-        build = build.env(&linker, &compiler);
-    }
-    build.run()?;
-    Ok(built.join("release/shardloom"))
 }
 
 #[cfg(test)]
