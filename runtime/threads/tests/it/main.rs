@@ -1,10 +1,14 @@
 //! Tasks and their connections move to the pool and back, and lose nothing on the way.
 
+#![allow(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
+
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::panic::AssertUnwindSafe;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use shardloom_threads::{CallRuntime, CallThreads, Socket, follow};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -109,9 +113,9 @@ fn new_tasks_and_their_connections_run_while_the_single_thread_is_stuck() {
 #[test]
 fn a_task_on_the_other_side_gives_its_result_or_its_panic() {
     run(async {
-        assert!(tokio::spawn(follow(async { is_on_single() })).await.unwrap());
-        let panicked = tokio::spawn(follow(async { panic!("on purpose") })).await.unwrap_err();
-        assert_eq!(panicked.into_panic().downcast_ref(), Some(&"on purpose"));
+        assert!(follow(async { is_on_single() }).await);
+        let panicked = AssertUnwindSafe(follow(async { panic!("on purpose") })).catch_unwind().await;
+        assert_eq!(panicked.unwrap_err().downcast_ref(), Some(&"on purpose"));
     });
 }
 
