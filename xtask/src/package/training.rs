@@ -6,8 +6,9 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http::Request;
 use shardloom_harness::cluster::{Cluster, READY_MAX};
@@ -16,6 +17,7 @@ use shardloom_harness::stored::StoredLoad;
 use shardloom_harness::{Options, artefacts};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::{guests, wasm_target};
 
@@ -38,6 +40,8 @@ const LARGE_BYTES: usize = 256 << 10;
 /// Requests at once on a connection of HTTP/2, and how often they are made.
 const STREAMS: usize = 32;
 const STREAM_ROUNDS: usize = 200;
+/// How long all of them may take: seconds as a rule, but a binary that counts is slow.
+const STREAMS_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Has a cluster of this binary work, and end in order: a process writes its counts when it ends.
 pub(super) fn run(binary: &Path) -> Result<()> {
@@ -66,7 +70,9 @@ pub(super) fn run(binary: &Path) -> Result<()> {
     let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
     StoredLoad { nodes, clients: 8, name: "stored".to_owned() }.during(|| bench(LOADS[0]))?;
     let threads = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    threads.block_on(call_by_http2(cluster.node(0).addresses.http))?;
+    let calls = call_by_http2(cluster.node(0).addresses.http);
+    let called = threads.block_on(async { timeout(STREAMS_TIME_MAX, calls).await });
+    called.context("the calls by HTTP/2 were not answered in time")??;
 
     // Hand-overs, a start from disk, and copies of shards.
     cluster.terminate(1)?;
@@ -98,7 +104,7 @@ async fn call_by_http2(address: SocketAddr) -> Result<()> {
         });
     }
     tokio::select! {
-        ended = connection => Ok(ended?),
+        ended = connection => bail!("the connection of HTTP/2 has ended before its calls: {ended:?}"),
         called = callers.join_all() => called.into_iter().collect(),
     }
 }
