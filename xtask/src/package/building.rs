@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use sha2::{Digest, Sha256};
 use shardloom_harness::artefacts;
 
+use super::image::digest;
 use super::program::Architecture;
 use super::training;
 use crate::step::{self, Step};
@@ -79,9 +79,7 @@ impl Building {
         step::program(merger, ["merge".as_ref(), "-o".as_ref(), merged.as_os_str(), counts.as_os_str()])
             .run()?;
         // cargo goes by the name of a profile, not by what is in it.
-        let digest = Sha256::digest(fs::read(&merged)?);
-        let name: String = digest[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-        let profile = counts.join(name).with_extension("profdata");
+        let profile = counts.join(digest(&fs::read(&merged)?)).with_extension("profdata");
         fs::rename(&merged, &profile).with_context(|| profile.display().to_string())?;
         self.cargo(Some(("use", &profile)))?.run()?;
         Ok(self.binary())

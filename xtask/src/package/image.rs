@@ -116,7 +116,8 @@ impl Layout {
     }
 }
 
-fn digest(bytes: &[u8]) -> String {
+/// The SHA-256 of the bytes, in hexadecimal.
+pub(super) fn digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");
         text
