@@ -1,6 +1,10 @@
-# How many nodes make the cluster. With three, any one may fail. Before a lower number, drain and remove the highest
-# ones: shardloom node drain NAME, shardloom node remove NAME.
+# How many nodes make the cluster. With three, any one may fail. A lower number is refused until the highest ones
+# are drained and removed; the refusal has the commands.
 nodes: 3
+
+# Kubernetes itself refuses fewer nodes, also by `helm rollback` and `kubectl scale`. To install that takes rights for
+# the whole cluster: to ValidatingAdmissionPolicies and their bindings. Without it only `helm upgrade` refuses.
+admissionPolicy: true
 
 image:
   # Where you have pushed the image to.
@@ -21,8 +25,9 @@ tls:
   secret: ""
 
 volume:
+  # Of each node. An upgrade to a larger one is refused with the commands that let the disks grow first.
   size: 20Gi
-  # By default that of the cluster.
+  # By default that of the cluster. It cannot change.
   class: ""
 
 # Half of the memory is for the instances of components. Without a limit, that is half of the machine's.

@@ -1,11 +1,18 @@
 {{- $name := include "shardloom.name" . -}}
 {{- $peers := printf "%s-nodes.%s.svc.%s" $name .Release.Namespace .Values.domain -}}
+{{- $change := dict "root" . "live" (include "shardloom.live" . | fromJson) -}}
+{{- $checked := include "shardloom.fewer" $change -}}
+{{- include "shardloom.disks" $change -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels:
     {{- include "shardloom.labels" . | nindent 4 }}
+  {{- with $checked }}
+  annotations:
+    shardloom/checked: {{ quote . }}
+  {{- end }}
 spec:
   replicas: {{ .Values.nodes }}
   serviceName: {{ $name }}-nodes
@@ -68,11 +75,12 @@ spec:
             - node
             - --data=/var/lib/shardloom/node
             - --secret-file=/etc/shardloom/secret
-            - --expect={{ .Values.nodes }}
+            - --expect=$(NODES)
             - --find=dns:{{ $peers }}
-            - --http=0.0.0.0:7080
-            - --peer=0.0.0.0:7081
-            - --gossip=0.0.0.0:7082
+            # Every address, of IPv6 and of IPv4.
+            - --http=[::]:7080
+            - --peer=[::]:7081
+            - --gossip=[::]:7082
             - --advertise-http=$(POD_NAME).{{ $peers }}:7080
             - --advertise-peer=$(POD_NAME).{{ $peers }}:7081
             - --advertise-gossip=$(POD_NAME).{{ $peers }}:7082
@@ -87,6 +95,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: NODES
+              valueFrom:
+                configMapKeyRef:
+                  name: {{ $name }}-count
+                  key: nodes
             # Kubernetes gives this label to pods from 1.35 on; before that the zone is empty.
             - name: SHARDLOOM_ZONE
               valueFrom:
@@ -126,6 +139,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Why a node has ended is in the pod's status then. The chart reads there that it was removed.
+          terminationMessagePolicy: FallbackToLogsOnError
           lifecycle:
             preStop:
               sleep:
