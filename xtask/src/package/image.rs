@@ -6,6 +6,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -20,6 +21,14 @@ const USER: u64 = 65532;
 const DATA: &str = "var/lib/shardloom";
 /// The authorities that this machine trusts: components may send requests by HTTPS.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// Between two health checks.
+const HEALTH_PAUSE: Duration = Duration::from_secs(10);
+/// How long one of them may take.
+const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
+/// So many fail in a row before the container is unhealthy: an election is over by then.
+const HEALTH_FAILURES_MAX: u32 = 3;
+/// Until the first one has passed, none counts for so long: a new build compiles what is deployed again.
+const HEALTH_START_MAX: Duration = Duration::from_secs(300);
 
 /// Returns the file's name and bytes.
 pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
@@ -44,6 +53,14 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
             "Volumes": { format!("/{DATA}"): {} },
             "ExposedPorts": { "7080/tcp": {}, "7081/udp": {}, "7082/udp": {} },
             "StopSignal": "SIGTERM",
+            // Docker's own field: OCI reserves the name. `CMD` runs it without a shell.
+            "Healthcheck": {
+                "Test": ["CMD", "/usr/bin/shardloom", "health"],
+                "Interval": nanoseconds(HEALTH_PAUSE),
+                "Timeout": nanoseconds(HEALTH_WAIT_MAX),
+                "Retries": HEALTH_FAILURES_MAX,
+                "StartPeriod": nanoseconds(HEALTH_START_MAX),
+            },
             "Labels": {
                 "org.opencontainers.image.title": "shardloom",
                 "org.opencontainers.image.version": input.version,
@@ -79,6 +96,10 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
     layout.files.text("manifest.json", saved.to_string());
     let file = format!("shardloom-{}-linux-{architecture}.oci.tar", input.version);
     Ok((file, layout.files.tar(input.time)?))
+}
+
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The file system of a container.

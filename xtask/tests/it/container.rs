@@ -52,6 +52,10 @@ fn json(path: PathBuf) -> Result<Value> {
     Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
 
+fn texts(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().filter_map(|one| one.as_str().map(str::to_owned)).collect()
+}
+
 /// Unpacks an image below a directory, and returns its configuration.
 fn unpack(image: &Path, directory: &Path) -> Result<Value> {
     let (layout, root) = (directory.join("layout"), directory.join("root"));
@@ -77,9 +81,6 @@ impl Container {
         let volume = directory.join("volume");
         fs::create_dir(&volume)?;
         chown(&volume, Some(USER), Some(USER))?;
-        let texts = |list: &Value| -> Vec<String> {
-            list.as_array().into_iter().flatten().filter_map(|one| one.as_str().map(str::to_owned)).collect()
-        };
         let environment = texts(&config["Env"]);
         let user = config["User"].as_str().context("no user")?;
         let mut runtime = Command::new("unshare");
@@ -108,6 +109,13 @@ impl Container {
         enter.env_clear().envs(self.environment.iter().filter_map(|one| one.split_once('=')));
         said(&mut enter)
     }
+
+    /// Runs the health check that the image names.
+    fn check_health(&self, config: &Value) -> Result<String> {
+        let test = texts(&config["Healthcheck"]["Test"]);
+        let words: Vec<&str> = test.iter().map(String::as_str).collect();
+        self.exec(words.strip_prefix(&["CMD"]).context("no health check that runs without a shell")?)
+    }
 }
 
 impl Drop for Container {
@@ -128,7 +136,7 @@ fn an_image_runs_without_shell_root_and_home_and_ends_when_told() -> Result<()> 
     let directory = tempfile::tempdir()?;
     // Others than root go through it to the volume.
     said(Command::new("chmod").arg("755").arg(directory.path()))?;
-    let config = unpack(&package("image", "image")?, directory.path())?;
+    let mut config = unpack(&package("image", "image")?, directory.path())?;
     for shell in ["bin/sh", "usr/bin/sh", "usr/bin/bash"] {
         ensure!(!directory.path().join("root").join(shell).exists(), "the image has a shell: {shell}");
     }
@@ -137,12 +145,19 @@ fn an_image_runs_without_shell_root_and_home_and_ends_when_told() -> Result<()> 
 
     let mut network = Network::own()?;
     let at = network.addresses(0)?;
-    let flags = format!("node --bootstrap --http {} --peer {} --gossip {}", at.http, at.peer, at.gossip);
+    // As `docker run --env` does: the node and its health check both see it.
+    config["Env"].as_array_mut().context("no variables")?.push(format!("SHARDLOOM_HTTP={}", at.http).into());
+    let flags = format!("node --bootstrap --peer {} --gossip {}", at.peer, at.gossip);
     let words: Vec<String> = flags.split(' ').map(str::to_owned).collect();
     let mut container = Container::start(directory.path(), &config, &words)?;
     let (http, server) = (Http::new(), format!("http://{}", at.http));
     until("a node that is ready", SOON, || http.ask("GET", format!("{server}/readyz")).send()?.good())?;
     ensure!(directory.path().join("volume/node/wal").exists(), "the node's data is not on the volume");
+
+    until("a container that is healthy", SOON, || container.check_health(&config))?;
+    container.environment.push(format!("SHARDLOOM_SERVER=http://{}", network.addresses(1)?.http));
+    ensure!(container.check_health(&config).is_err(), "it is healthy where no node answers");
+    container.environment.pop();
 
     let component = "/usr/share/shardloom/accounts.wasm";
     container.exec(&["/usr/bin/shardloom", "deploy", component, "--server", &server])?;
