@@ -87,6 +87,7 @@ export function may(role) {
  * @property {Record<string, string>} [headers]
  * @property {AbortSignal} [signal]
  * @property {string} [token] in place of the one that is known; empty for none
+ * @property {boolean} [isCall] whether a workload may refuse who calls: that ends no visit
  * @property {boolean} [streams] whether the reply goes on: then only its signal ends it
  */
 
@@ -124,7 +125,8 @@ export async function send(method, path, asked = {}) {
   }
   if (response.ok) return response;
   const failure = new Failure(await problemOf(response));
-  if (failure.code === "unauthenticated" && asked.token === undefined && holder) signOut(failure.message);
+  const isOwn = asked.token === undefined && !asked.isCall;
+  if (failure.code === "unauthenticated" && isOwn && holder) signOut(failure.message);
   throw failure;
 }
 

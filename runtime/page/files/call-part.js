@@ -3,11 +3,15 @@
 import { Failure, send } from "./api.js";
 import { cluster } from "./cluster.js";
 import { command } from "./doing.js";
-import { fill, make, say } from "./dom.js";
+import { beginning, fill, make, say } from "./dom.js";
 import { latency, quoted, segment } from "./words.js";
 
 /** A reply that is longer is cut here: it is to be looked at. */
 const SHOWN_MAX = 20_000;
+/** The command names a file in place of a longer body: it would be laid out again with each letter. */
+const TYPED_MAX = 2_000;
+/** `authorization` has the token of who has signed in. The node gives the workload this one in its place. */
+const CALLER_HEADER = "shardloom-caller-authorization";
 
 /**
  * @param {string} name
@@ -27,14 +31,31 @@ export function callPart(name, key, after) {
   const same = make("div");
   const outcome = make("p", { class: "result", role: "status" });
   const reply = make("pre", { hidden: true, tabindex: "0", "aria-label": "The reply" });
-  const http = cluster.workloads?.find((workload) => workload.name === name)?.http;
+  const rest = make("div");
+  const { http, callers } = cluster.workloads?.find((workload) => workload.name === name) ?? {};
+  // Workloads that ask for a token of the cluster take that of who has signed in.
+  const issuer = callers?.match(/^jwt:([^#]*)/)?.[1];
+  const token = make("input", {
+    id: "caller",
+    // It is no password field: a password manager would put the cluster's token there.
+    autocomplete: "off",
+    spellcheck: "false",
+    autocapitalize: "off",
+    // Whatever a header can hold.
+    pattern: "[ -~]+",
+    input: describe,
+  });
+  const asks = make("label", { for: "caller" }, `Token of a caller${issuer ? `, from ${issuer}` : ""}`);
+  const caller = make("div", { class: "stack", hidden: !issuer }, asks, token);
 
   function describe() {
     // What begins like this would name a file, or standard input.
-    const isSpecial = body.value.startsWith("@") || body.value === "-";
+    const isLong = body.value.length > TYPED_MAX;
+    const isSpecial = !isLong && (body.value.startsWith("@") || body.value === "-");
     const words = ["shardloom", "call", name, key];
     if (method.value) words.push("--method", method.value);
-    if (body.value) words.push("--body", isSpecial ? "-" : body.value);
+    if (body.value) words.push("--body", isSpecial ? "-" : isLong ? "@FILE" : body.value);
+    if (issuer || token.value) words.push("--token-file", "TOKEN_FILE");
     const before = isSpecial ? `printf %s ${quoted(body.value)} | ` : "";
     fill(same, command(before + words.map(quoted).join(" ")));
   }
@@ -45,27 +66,34 @@ export function callPart(name, key, after) {
     button.disabled = true;
     outcome.classList.remove("bad");
     say(outcome, "Under way …");
+    fill(rest);
+    const shown = token.value.trim().replace(/^bearer +/i, "");
     const started = performance.now();
     try {
       const response = await send("POST", `/v1/call/${segment(name)}/${segment(key)}`, {
         query: { method: method.value || undefined },
         text: body.value,
+        headers: shown ? { [CALLER_HEADER]: `Bearer ${shown}` } : {},
+        isCall: true,
       });
-      const text = await response.text();
+      const whole = await response.blob();
+      const text = beginning(await whole.text(), SHOWN_MAX, "reply", whole);
       const by = cluster.nameOf(response.headers.get("shardloom-node"));
       say(
         outcome,
         `Version ${response.headers.get("shardloom-workload-version")} answered on ${by} in ${latency(performance.now() - started)}.`,
       );
       reply.hidden = false;
-      say(reply, text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text || "(an empty reply)");
+      say(reply, text.shown || "(an empty reply)");
+      fill(rest, text.rest);
     } catch (error) {
       outcome.classList.add("bad");
+      // A canary, or a version of a moment ago, may ask for what this one does not.
+      if (error instanceof Failure && error.code === "unauthenticated") caller.hidden = false;
       const isUndone = error instanceof Failure && error.executed !== "unknown";
-      say(
-        outcome,
-        `${error instanceof Error ? error.message : error}${isUndone ? " (nothing was changed)" : " (it may have been carried out)"}`,
-      );
+      const why = beginning(error instanceof Error ? error.message : String(error), SHOWN_MAX, "error.txt");
+      say(outcome, `${why.shown}${isUndone ? " (nothing was changed)" : " (it may have been carried out)"}`);
+      fill(rest, why.rest);
       reply.hidden = true;
     } finally {
       button.disabled = false;
@@ -94,7 +122,8 @@ export function callPart(name, key, after) {
     method,
     make("label", { for: "body" }, "Body"),
     body,
+    caller,
     make("div", { class: "row" }, button, same),
   );
-  return make("section", { class: "card" }, title, form, outcome, reply);
+  return make("section", { class: "card" }, title, form, outcome, reply, rest);
 }

@@ -1,5 +1,7 @@
 // Elements: made, kept and filled. Whatever others have written is only ever set as text.
 
+import { count } from "./words.js";
+
 /** @typedef {string | Node | null | undefined | false} Child */
 /** @typedef {Record<string, string | number | boolean | undefined | ((event: any) => void)>} Properties */
 
@@ -52,6 +54,37 @@ export function fill(parent, ...children) {
  */
 export function say(element, text) {
   if (element.textContent !== text) element.textContent = text;
+}
+
+/** How long a browser may take to save a file from memory. */
+const SAVING_MS_MAX = 60_000;
+
+/**
+ * The beginning of a text of any length, and if there is more, a button that saves all of it. A browser takes
+ * seconds to lay out some megabytes, and does nothing else meanwhile.
+ *
+ * @param {string} text
+ * @param {number} shownMax letters
+ * @param {string} file what it is saved as
+ * @param {Blob} [whole] what is saved, if not the text
+ * @returns {{ shown: string, rest: HTMLElement | null }}
+ */
+export function beginning(text, shownMax, file, whole) {
+  if (text.length <= shownMax) return { shown: text, rest: null };
+  const save = () => {
+    // Whatever is in it, no browser takes it for a page of this origin.
+    const href = URL.createObjectURL(new Blob([whole ?? text], { type: "application/octet-stream" }));
+    make("a", { href, download: file }).click();
+    setTimeout(() => URL.revokeObjectURL(href), SAVING_MS_MAX);
+  };
+  const rest = make(
+    "p",
+    { class: "note" },
+    `The beginning of ${count(text.length, "letter")}. `,
+    make("button", { type: "button", click: save }, "Save all of it"),
+  );
+  // A letter may take two places: it is not cut in halves.
+  return { shown: `${text.slice(0, shownMax).replace(/[\uD800-\uDBFF]$/, "")}…`, rest };
 }
 
 /**

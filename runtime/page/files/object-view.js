@@ -4,7 +4,7 @@ import { may, read } from "./api.js";
 import { callPart } from "./call-part.js";
 import { cluster } from "./cluster.js";
 import { command } from "./doing.js";
-import { cell, fill, list, make, say, table } from "./dom.js";
+import { beginning, cell, fill, list, make, say, table } from "./dom.js";
 import { waitingRows } from "./given-up-part.js";
 import { ago, count, latency, moment, quoted, segment } from "./words.js";
 
@@ -14,6 +14,8 @@ import { ago, count, latency, moment, quoted, segment } from "./words.js";
 const CALLS_EVERY_MS = 3_000;
 /** Keys that are offered while somebody types. */
 const OFFERED_MAX = 20;
+/** Letters that are shown of each key and value of its state: there may be a thousand rows. */
+const SHOWN_MAX = 500;
 
 /**
  * @param {HTMLElement} place
@@ -220,8 +222,6 @@ function statePart(name, key, signal) {
   );
   const more = make("button", { type: "button", hidden: true }, "More");
   rows.hidden = true;
-  /** @type {Rows['rows']} */
-  let all = [];
   const show = async (/** @type {string} */ after = "") => {
     try {
       /** @type {Rows} */
@@ -229,24 +229,14 @@ function statePart(name, key, signal) {
         query: { key, after: after || undefined },
         signal,
       });
-      all = after ? [...all, ...found.rows] : found.rows;
-      rows.hidden = all.length === 0;
+      if (!after) fill(body);
+      body.append(...found.rows.map(stateRow));
+      const all = body.childElementCount;
+      rows.hidden = all === 0;
       more.hidden = !found.next;
       more.onclick = () => show(found.next ?? "");
-      // Rows change as a whole: nothing in them can be focused.
-      fill(
-        body,
-        ...all.map((row) =>
-          make(
-            "tr",
-            {},
-            cell("Row", row.bucket ? `${row.bucket} / ` : "", row.key),
-            cell("Value", make("code", {}, row.value)),
-          ),
-        ),
-      );
       note.classList.remove("bad");
-      say(note, all.length === 0 ? "It keeps nothing." : `${count(all.length, "row")}, read just now.`);
+      say(note, all === 0 ? "It keeps nothing." : `${count(all, "row")}, read just now.`);
     } catch (error) {
       if (signal.aborted) return;
       note.classList.add("bad");
@@ -263,6 +253,18 @@ function statePart(name, key, signal) {
     note,
     rows,
     more,
+  );
+}
+
+/** @param {Rows['rows'][number]} row */
+function stateRow(row) {
+  const key = beginning(row.key, SHOWN_MAX, "key.txt");
+  const value = beginning(row.value, SHOWN_MAX, "value.txt");
+  return make(
+    "tr",
+    {},
+    cell("Row", row.bucket ? `${row.bucket} / ` : "", key.shown, key.rest),
+    cell("Value", make("code", {}, value.shown), value.rest),
   );
 }
 

@@ -1,9 +1,11 @@
 // The page in a real browser, against real nodes.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { after, before, beforeEach, describe, it } from "node:test";
 
 import { skip, start } from "../browser.js";
+import { issuer } from "../issuer.js";
 import { Nodes, guest, until } from "../nodes.js";
 import { serve } from "../stranger.js";
 
@@ -185,6 +187,66 @@ describe("the page", { skip, timeout: 110_000 }, () => {
     );
     assert.equal(more.length, 0);
     assert.ok(look.what.includes("in kv") && look.by !== "", look.what);
+    await page.close();
+  });
+
+  test("a workload that asks for a token of the cluster takes that of who has signed in", async () => {
+    await nodes.command("deploy", guest("counter"), "--name", "orders", "--callers", "token");
+    const page = await visit("object/orders/ada");
+    await page.getByLabel("Method").fill("get");
+    await page.getByRole("button", { name: "Call", exact: true }).click();
+    await page.getByText("Version 1 answered on node-").waitFor();
+    assert.ok(await page.getByLabel("Token of a caller").isHidden());
+    await page.close();
+  });
+
+  test("a workload that asks for a token of an issuer is called with one, and its refusal ends no visit", async () => {
+    const login = await issuer();
+    try {
+      await nodes.command("deploy", guest("counter"), "--name", "carts", "--callers", `jwt:${login.address}`);
+      const page = await visit("object/carts/ada");
+      const call = page.getByRole("button", { name: "Call", exact: true });
+      await page.getByLabel("Method").fill("add");
+      await page.getByLabel("Body").fill("5");
+      for (const wrong of ["", login.token("ada", "another")]) {
+        await page.getByLabel(`Token of a caller, from ${login.address}`).fill(wrong);
+        await call.click();
+        await page.getByText("(nothing was changed)").waitFor();
+      }
+      await page.getByLabel("Token of a caller").fill(login.token("ada", "carts"));
+      await call.click();
+      await page.getByText("Version 1 answered on node-").waitFor();
+      assert.equal(await page.getByLabel("The reply").textContent(), "5");
+
+      // The caller's token alone opens nothing at the address for people.
+      const headers = { "shardloom-caller-authorization": `Bearer ${login.token("ada", "carts")}` };
+      const alone = await fetch(new URL("/v1/call/carts/ada?method=get", page.url()), { method: "POST", headers });
+      assert.equal(alone.status, 401);
+      await page.close();
+    } finally {
+      login.close();
+    }
+  });
+
+  test("of a value of 8 MiB the beginning is shown, as state and as a reply, and all of it is saved", async () => {
+    const value = "0123456789abcdef".repeat(1 << 19);
+    const put = await fetch(nodes.url(0, "/v1/call/kv/large?method=put"), { method: "POST", body: value });
+    assert.ok(put.ok, await put.text());
+    const page = await visit("object/kv/large");
+    await page.getByRole("button", { name: "Look at its state" }).click();
+    await page.getByText("1 row, read just now.").waitFor();
+    await page.getByLabel("Method").fill("get");
+    await page.getByRole("button", { name: "Call", exact: true }).click();
+    await page.getByText("Version 1 answered on node-").waitFor();
+    // The time that a browser takes goes by the letters, which are the same on every machine.
+    const letters = await page.evaluate(() => document.body.textContent?.length ?? 0);
+    assert.ok(letters < 30_000, `the page has ${letters} letters`);
+    const buttons = await page.getByRole("button", { name: "Save all of it" }).all();
+    assert.equal(buttons.length, 2);
+    for (const button of buttons) {
+      const [saved] = await Promise.all([page.waitForEvent("download"), button.click()]);
+      assert.ok(readFileSync(await saved.path(), "utf8").endsWith(value), saved.suggestedFilename());
+    }
     await page.close();
   });
 
