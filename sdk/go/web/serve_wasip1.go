@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"shardloom/internal/wire"
 )
 
 //go:wasmexport wasi:http/incoming-handler@0.2.0#handle
@@ -57,9 +59,9 @@ type response struct {
 	header http.Header
 	status int
 	kept   bytes.Buffer
-	// The body that has begun, and its stream.
-	body, stream uint32
-	hasBegun     bool
+	// The body that has begun.
+	body     wire.Outgoing
+	hasBegun bool
 	// Whether the caller wants to have no body.
 	isHead bool
 }
@@ -85,7 +87,7 @@ func (response *response) Write(part []byte) (int, error) {
 		return len(part), nil
 	}
 	if response.hasBegun {
-		return len(part), write(response.stream, part)
+		return len(part), write(response.body, part)
 	}
 	return response.kept.Write(part)
 }
@@ -110,14 +112,14 @@ func (response *response) begin() {
 	if len(kept) > 0 && !isTyped && header.Get("Content-Encoding") == "" {
 		header.Set("Content-Type", http.DetectContentType(kept))
 	}
-	response.body, response.stream = respond(response.out, response.status, header)
+	response.body = respond(response.out, response.status, header)
 	response.hasBegun = true
 	// Who does not listen any more needs no answer.
-	_ = write(response.stream, kept)
+	_ = write(response.body, kept)
 	response.kept = bytes.Buffer{}
 }
 
 func (response *response) end() {
 	response.Flush()
-	finish(response.body, response.stream)
+	response.body.Finish()
 }

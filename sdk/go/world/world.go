@@ -16,7 +16,10 @@ import (
 
 	"shardloom"
 	"shardloom/internal/host"
+	"shardloom/internal/hosts"
 	"shardloom/shard"
+	// It keeps handlers of both styles from opening connections.
+	_ "shardloom/web"
 )
 
 // Message is one that was sent and not carried out.
@@ -34,13 +37,22 @@ type Ended struct {
 // What the calls of timers and messages have ended with, until somebody asks.
 var ended []Ended
 
+// The handler's package begins after this one, and is to find what it finds on a node.
+func init() {
+	time.Local = time.UTC
+	// Where `shardloom world` does not start, the first test that needs it says so.
+	defer func() { _ = recover() }()
+	host.Current().ShowSettings()
+}
+
 // Reset forgets everything.
 func Reset() {
 	host.Current().Reset()
+	hosts.Reset()
 	ended = nil
 }
 
-// Set has the deployment have a setting.
+// Set has the deployment have a setting. Calls find it among their environment variables, too.
 func Set(name, text string) { host.Current().Settings[name] = text }
 
 // Fill has the world refuse writes for want of room, or take them again.
@@ -73,6 +85,8 @@ func handle(answer shard.Answer, request *shard.Request) (shard.Reply, error) {
 	var reply shard.Reply
 	var err error
 	host.Current().Turn(request.Key, again, func() host.Outcome {
+		hosts.IsShardHandlers.Store(true)
+		defer hosts.IsShardHandlers.Store(false)
 		if reply, err = answer(request); err != nil {
 			return host.Refused
 		}

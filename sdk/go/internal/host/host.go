@@ -5,7 +5,11 @@ package host
 import (
 	"errors"
 	"strconv"
+	"sync/atomic"
 )
+
+// IsCalling is whether a handler under test runs.
+var IsCalling atomic.Bool
 
 // Place is where and as what a guest runs.
 type Place struct {

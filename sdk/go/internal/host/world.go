@@ -91,6 +91,7 @@ func (world *World) Turn(key string, again Caller, run func() Outcome) {
 		world.key, world.call = "", nil
 		ask("end", outcome)
 	}()
+	defer world.enter()()
 	outcome = run()
 }
 
