@@ -2,7 +2,7 @@
 """Makes a component of a handler in Python: `shardloom_componentize.py HANDLER.py --out FILE [--wit DIR] [--path DIR]...`
 
 A module that has the name Handler is a shard handler; one that has the name IncomingHandler is a component of wasi:http. All imports
-of a world are in the component, so those that not every handler needs are there only if the module imports what uses them.
+of a world are in the component, so those that not every handler needs are there only if the project imports what uses them.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -31,12 +32,17 @@ MORE = {
 COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-common-sending"}
 #: What a module imports that writes to the log.
 LOG = {"shardloom_log", "shardloom_http", "shardloom_http.log", "shardloom_http.*"}
+#: The module that the compiler is given: it imports the handler, and stands for it.
+ENTRY = "shardloom_entry"
+ENTRY_SOURCE = """import sys
+from shardloom_building import load
+sys.modules[__name__] = load({!r}, __file__ + ".warnings")
+"""
 
 
 def world_of(handler: Path) -> str:
     """The world that a module is written for, by the names that it gives at its top, and by what it imports."""
     names: set[str] = set()
-    modules: set[str] = set()
     for step in ast.parse(handler.read_text(), str(handler)).body:
         match step:
             case ast.ClassDef(name=name):
@@ -45,17 +51,37 @@ def world_of(handler: Path) -> str:
                 names |= {target.id for target in targets if isinstance(target, ast.Name)}
             case ast.AnnAssign(target=ast.Name(id=name)):
                 names.add(name)
-            case ast.ImportFrom(module=module, names=imported):
+            case ast.ImportFrom(names=imported):
                 names |= {one.asname or one.name for one in imported}
-                # What is imported from a package may be a module of it.
-                modules |= {str(module), *(f"{module}.{one.name}" for one in imported)}
-            case ast.Import(names=imported):
-                modules |= {one.name for one in imported}
+    modules = modules_of(handler)
     found = [world for name, world in WORLDS.items() if name in names]
     if len(found) != 1:
         raise SystemExit(f"{handler}: it must have one of the names {' and '.join(WORLDS)}")
     world = found[0] + "".join(more for more, users in MORE[found[0]].items() if modules & users)
     return world if world not in COMMON or logs(handler) else COMMON[world]
+
+
+def modules_of(handler: Path) -> set[str]:
+    """What a handler imports, also by the modules beside it that it imports."""
+    modules: set[str] = set()
+    sources = [handler]
+    for source in sources:
+        package = source.relative_to(handler.parent).parts[:-1]
+        for step in ast.walk(ast.parse(source.read_bytes(), str(source))):
+            match step:
+                case ast.ImportFrom(module=module, names=imported, level=level):
+                    above = package[: len(package) + 1 - level] if level else ()
+                    # What is imported from a package may be a module of it.
+                    modules |= {".".join(filter(None, [*above, module, one.name])) for one in imported}
+                case ast.Import(names=imported):
+                    modules |= {one.name for one in imported}
+        modules |= {name[:at] for name in modules for at, letter in enumerate(name) if letter == "."}
+        for name in sorted(modules):
+            place = handler.parent.joinpath(*name.split("."))
+            for file in [place.with_suffix(".py"), place / "__init__.py"]:
+                if not name.startswith("shardloom_") and file not in sources and file.is_file():
+                    sources.append(file)
+    return modules
 
 
 def logs(handler: Path) -> bool:
@@ -78,11 +104,31 @@ def logs(handler: Path) -> bool:
 
 
 def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: str) -> None:
-    """Builds one handler."""
-    command = [tool(), "-d", str(wit), "-w", world, "componentize"]
-    for path in [handler.parent, HERE, *paths]:
-        command += ["-p", str(path)]
-    command += [handler.stem, "-o", str(out)]
+    """Builds one handler, and tells what the build warns of."""
+    places = [handler.parent, HERE, *paths]
+    with tempfile.TemporaryDirectory() as work:
+        Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem))
+        command = [tool(), "-d", str(wit), "-w", world, "componentize"]
+        for path in [*places, work]:
+            command += ["-p", str(path)]
+        try:
+            run([*command, ENTRY, "-o", str(out)], places)
+        finally:
+            for warnings in Path(work).glob(f"{ENTRY}.py.warnings"):
+                print(located(warnings.read_text("utf-8"), places), end="", file=sys.stderr)
+    print(f"{out}: {out.stat().st_size} bytes")
+
+
+def located(said: str, places: list[Path]) -> str:
+    """Names files as they are called here: the build has each place under its number."""
+    for number, place in enumerate(places):
+        near = os.path.relpath(place)
+        said = (f"{near}/" if near != "." else "").join(re.split(rf"(?<![^\s\"])/{number}/", said))
+    return said
+
+
+def run(command: list[str], places: list[Path]) -> None:
+    """Runs componentize-py."""
     # A panic of the tool says where in the tool; what is wrong is above it.
     env = {**os.environ, "RUST_BACKTRACE": "0"}
     if sys.prefix != sys.base_prefix:
@@ -90,8 +136,8 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
         env.setdefault("VIRTUAL_ENV", sys.prefix)
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=env)
     if done.returncode != 0:
-        raise SystemExit(f"componentize-py failed:\n{done.stdout}{explained(done.stdout, env.get('VIRTUAL_ENV'))}")
-    print(f"{out}: {out.stat().st_size} bytes")
+        said = located(done.stdout, places)
+        raise SystemExit(f"componentize-py failed:\n{said}{explained(said, env.get('VIRTUAL_ENV'))}")
 
 
 def explained(said: str, venv: str | None) -> str:

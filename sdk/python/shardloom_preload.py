@@ -6,6 +6,8 @@ import sys
 from importlib import import_module
 from importlib.util import find_spec
 
+from shardloom_files import keep
+
 #: Behind `strptime`, `str.encode("idna")`, addresses in URLs, and the texts of exceptions.
 MODULES = ["_strptime", "ipaddress", "stringprep", "traceback", "unicodedata"]
 #: Encodings of files that people still have, and those of names.
@@ -31,20 +33,6 @@ ENCODINGS = [
 zones: list[object] = []
 
 
-#: Whether this instance has begun a call.
-_has_begun = False
-
-
-def begin() -> None:
-    """Before each call: `random` has its seed from the build, so each instance would draw the same numbers."""
-    global _has_begun
-    if _has_begun or sys.platform != "wasi":
-        return
-    _has_begun = True
-    if "random" in sys.modules:
-        sys.modules["random"].seed()
-
-
 def preload() -> None:
     """Imports them, if this is a component that is being built."""
     if sys.platform != "wasi":
@@ -52,7 +40,9 @@ def preload() -> None:
     for name in [*MODULES, *(f"encodings.{name}" for name in ENCODINGS)]:
         import_module(name)
     # The zones are a package of their own, and no small one: who imports neither pays nothing.
-    if "zoneinfo" in sys.modules and find_spec("tzdata") is not None:
+    if not zones and "zoneinfo" in sys.modules and find_spec("tzdata") is not None:
         from zoneinfo import ZoneInfo, available_timezones
 
         zones.extend(ZoneInfo(key) for key in sorted(available_timezones()))
+        # Without this list, `available_timezones` says that there are none.
+        keep(f"{import_module('tzdata').__path__[0]}/zones")

@@ -25,7 +25,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
+import shardloom_start
 import shardloom_testing_clock as clock
+import shardloom_testing_guest as guest
 import shardloom_testing_http as http
 import shardloom_testing_imports as imports
 from shardloom_sender import HEADER, Sender
@@ -33,6 +35,7 @@ from shardloom_testing_fetch import Answer, Fetched
 from shardloom_testing_http import Err, Response, Values
 from shardloom_testing_imports import Caller, Host, Level, Place, Reply, Request
 from shardloom_testing_pipe import Value, pipe, text
+from shardloom_top import unwatched
 
 if TYPE_CHECKING:
     from shardloom_timers import Timer
@@ -80,6 +83,7 @@ class World(Host):
 
     def reset(self) -> None:
         """Forgets everything."""
+        shardloom_start.end()
         name, *config = map(text, pipe.ask("reset"))
         self.__dict__.update(Host(dict(zip(config[::2], config[1::2])), Place(workload=name)).__dict__)
 
@@ -245,7 +249,7 @@ class World(Host):
         turn = Turn()
         self._under_way = key, carry_out
         try:
-            with clock.showing(self._now()):
+            with unwatched(), clock.showing(self._now()), guest.calling(self.config):
                 yield turn
         finally:
             self._under_way = None
@@ -279,3 +283,4 @@ world = World()
 world.reset()
 imports.install(world)
 clock.install()
+guest.install()

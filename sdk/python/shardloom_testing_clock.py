@@ -1,10 +1,10 @@
-"""Shows a handler under test the time of its world: by `time.time`, `time.time_ns`, and `datetime.now`."""
+"""Shows a handler under test the time of its world: by `time.time`, `datetime.now`, and their like."""
 
 from __future__ import annotations
 
 import datetime
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -48,9 +48,18 @@ class _Datetime(_machine_datetime, metaclass=_SameInstances):
         return cls.now(datetime.timezone.utc).replace(tzinfo=None)
 
 
+def _by_default(function: Callable[..., Any], before: int, now: Callable[[], object]) -> Callable[..., Any]:
+    """A function that asks the system where it is given no time, behind so many other arguments."""
+    return lambda *given: function(*given[:before], now()) if given[before:] in ((), (None,)) else function(*given)
+
+
 def install() -> None:
     """To be called before the handler is imported, which may take these names for its own."""
     time.time_ns = _time_ns
     time.time = lambda: _time_ns() / 1e9
+    for name in ["ctime", "gmtime", "localtime"]:
+        setattr(time, name, _by_default(getattr(time, name), 0, time.time))
+    for name, before in [("asctime", 0), ("strftime", 1)]:
+        setattr(time, name, _by_default(getattr(time, name), before, time.localtime))
     _Datetime.__name__ = _Datetime.__qualname__ = _Datetime.__module__ = "datetime"
     datetime.datetime = _Datetime  # type: ignore[misc]

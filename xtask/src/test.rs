@@ -11,7 +11,8 @@ use shardloom_harness::artefacts;
 
 use crate::programs::{self, Program};
 use crate::{
-    c_guest, conformance, debian, go_guest, guests, package_checks, page, second_try, step, wasm_target,
+    c_guest, conformance, debian, go_guest, guests, package_checks, page, python_guest, second_try, step,
+    wasm_target,
 };
 
 /// The guest SDK and what it is checked with: no part of the workspace, since whoever writes a guest copies them.
@@ -195,11 +196,10 @@ fn scripts() -> Result<()> {
         tests
     };
     if wasm_target::succeeds(Command::new("python3").arg("--version")) {
-        for directory in ["python", "client-python"] {
-            let mut tests = tests_by("python3");
-            tests.current_dir(sdk.join(directory)).args(["-m", "unittest", "discover", "--quiet", "tests"]);
-            wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
-        }
+        python_guest::test(&artefacts::binary()?)?;
+        let mut tests = tests_by("python3");
+        tests.current_dir(sdk.join("client-python")).args(["-m", "unittest", "discover", "--quiet", "tests"]);
+        wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
         let mut tests = tests_by("python3");
         tests.current_dir(wasm_target::repository().join("examples/leaderboard"));
         tests.args(["-m", "unittest", "--quiet"]).env("PYTHONPATH", sdk.join("python"));

@@ -15,6 +15,7 @@ The component's export is the name `Handler` of the module that is built. Outsid
 
 import shardloom_log as log
 from shardloom_sender import Sender
+from shardloom_start import at_start
 
 from . import state
 from .failure import Conflict, Failed, Failure, Invalid, NotFound
@@ -31,6 +32,7 @@ __all__ = [
     "Reply",
     "Request",
     "Sender",
+    "at_start",
     "config",
     "json_reply",
     "log",

@@ -7,7 +7,7 @@
 A later write of the key replaces the value and its time: without one, the value stays. Once a call has found the value
 gone, every later one does.
 
-The handler's own module is to import this one, since by that the build knows that the component needs the interface.
+By the import of this module the build knows that the component needs the interface.
 """
 
 from __future__ import annotations

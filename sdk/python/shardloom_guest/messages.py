@@ -9,7 +9,7 @@ The handler of the receiving key is called with the method and body: once in eff
 which one key has sent to another. `request.sender` tells it who has. Like what is written to the state, messages are sent only if
 the call replies.
 
-The handler's own module is to import this one, since by that the build knows that the component needs the interface.
+By the import of this module the build knows that the component needs the interface.
 """
 
 from shardloom_messages import Messages

@@ -10,7 +10,8 @@ from wit_world import exports
 from wit_world.exports import handler
 
 import shardloom_log as log
-from shardloom_preload import begin, preload
+from shardloom_preload import preload
+from shardloom_start import begin
 
 from .failure import Failure, Invalid
 from .request import Reply, Request, reply, text_reply
@@ -30,8 +31,8 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
 
     class Handler(exports.Handler):
         def handle(self, request: handler.Request) -> handler.Reply:
-            begin()
             try:
+                begin()
                 asked = Request(request.key, request.method, request.headers, request.body)
                 answered = _replied(answer(asked))
             except Failure as failure:

@@ -8,7 +8,7 @@ A timer belongs to the call's key, and has a name there. When it is due, the han
 same key: once in effect, whatever fails meanwhile. Such a call has the header `shardloom-from`. Like what is written to the state,
 timers are set and cancelled only if the call replies.
 
-The handler's own module is to import this one, since by that the build knows that the component needs the interface.
+By the import of this module the build knows that the component needs the interface.
 """
 
 from shardloom_timers import Timer, Timers

@@ -15,11 +15,25 @@ The component's export is the name `IncomingHandler` of the module that is built
 
 import shardloom_log as log
 from shardloom_sender import Sender
+from shardloom_start import at_start
 
 from .bucket import Bucket
 from .error import HttpError
+from .gateway import wsgi
 from .message import Request, Response, json_response
 from .serve import serve
 from .setting import config
 
-__all__ = ["Bucket", "HttpError", "Request", "Response", "Sender", "config", "json_response", "log", "serve"]
+__all__ = [
+    "Bucket",
+    "HttpError",
+    "Request",
+    "Response",
+    "Sender",
+    "at_start",
+    "config",
+    "json_response",
+    "log",
+    "serve",
+    "wsgi",
+]

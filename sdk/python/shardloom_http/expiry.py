@@ -7,8 +7,7 @@
 A later write of the key replaces the value and its time: without one, the value stays. Once a request has found the
 value gone, every later one does.
 
-A component that has values expire runs on Shardloom alone; the handler's own module is to import this one, since by
-that the build knows.
+A component that has values expire runs on Shardloom alone.
 """
 
 from __future__ import annotations

@@ -8,8 +8,7 @@
 Redirects are followed. A reply of any status is returned; where there is none, a FetchError names the cause. A request is no part of
 the transaction: it has been sent, even if all else is taken back.
 
-`urllib.request.urlopen` works as well, once this module is imported. The handler's own module is to import it, since by that the
-build knows that the component sends requests.
+`urllib.request.urlopen` works as well, once this module is imported. By the import the build knows that the component sends requests.
 """
 
 from __future__ import annotations

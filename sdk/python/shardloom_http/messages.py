@@ -9,7 +9,7 @@ The path gets a POST with the body, for the receiving key: once in effect, whate
 has sent to another. `request.sender` tells who has. From status 400 on nothing of such a request remains: below 500 the message is
 given up, from there on it is tried again. What is not taken is an HttpError of status 500, with the host's words.
 
-A component that sends messages runs on Shardloom alone; the handler's own module is to import this one, since by that the build knows.
+A component that sends messages runs on Shardloom alone.
 """
 
 from functools import partial

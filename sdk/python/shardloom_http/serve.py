@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator
 
 import shardloom_log as log
 from componentize_py_types import Err, Ok
-from shardloom_preload import begin, preload
+from shardloom_preload import preload
+from shardloom_start import begin
 from shardloom_text import bytes_of
 from wit_world import exports
 from wit_world.imports import types
@@ -30,9 +31,9 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.IncomingHandler]:
 
     class IncomingHandler(exports.IncomingHandler):
         def handle(self, request: types.IncomingRequest, response_out: types.ResponseOutparam) -> None:
-            begin()
             try:
                 try:
+                    begin()
                     response = _responded(answer(_receive(request)))
                 except HttpError as error:
                     response = Response(f"{error}\n", error.status)

@@ -8,7 +8,7 @@ A timer belongs to the request's key, and has a name there. When it is due, its 
 in effect, whatever fails meanwhile. Such a request has the header `shardloom-from`. From status 400 on nothing of it remains: below
 500 the timer is set aside, from there on it is tried again. What is not taken is an HttpError of status 500, with the host's words.
 
-A component that sets timers runs on Shardloom alone; the handler's own module is to import this one, since by that the build knows.
+A component that sets timers runs on Shardloom alone.
 """
 
 from functools import partial

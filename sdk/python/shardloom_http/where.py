@@ -1,5 +1,4 @@
-"""Where the guest runs. It is apart, since a component that asks runs on Shardloom alone; the handler's own module is to import it,
-since by that the build knows."""
+"""Where the guest runs. It is apart, since a component that asks runs on Shardloom alone."""
 
 from wit_world.imports import shard_info
 

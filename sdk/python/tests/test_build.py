@@ -5,7 +5,7 @@ import unittest
 from importlib import import_module
 from pathlib import Path
 
-from shardloom_componentize import explained
+from shardloom_componentize import explained, world_of
 from shardloom_preload import ENCODINGS, MODULES
 
 
@@ -13,6 +13,18 @@ class Building(unittest.TestCase):
     def test_what_is_imported_before_is_there(self) -> None:
         for name in [*MODULES, *(f"encodings.{name}" for name in ENCODINGS)]:
             import_module(name)
+
+    def test_the_world_has_what_any_module_needs_that_the_handler_imports(self) -> None:
+        with tempfile.TemporaryDirectory() as project:
+            Path(project, "site").mkdir()
+            for name, source in {
+                "handler.py": "from site.app import IncomingHandler",
+                "site/app.py": "from . import mail",
+                "site/mail.py": "def send():\n    from shardloom_http.fetch import post",
+                "unused.py": "from shardloom_http import timers",
+            }.items():
+                Path(project, name).write_text(source)
+            self.assertEqual(world_of(Path(project, "handler.py")), "http-proxy-common-sending")
 
     def test_a_package_with_a_compiled_part_is_named_where_a_build_fails_for_it(self) -> None:
         with tempfile.TemporaryDirectory() as venv:
