@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
 
 	"shardloom/internal/abi"
+	"shardloom/internal/host"
 	"shardloom/internal/wire"
 )
 
@@ -69,6 +71,13 @@ var codes = [...]string{
 	"HTTP-response-header-size", "HTTP-response-body-size", "HTTP-response-trailer-section-size", "HTTP-response-trailer-size",
 	"HTTP-response-transfer-coding", "HTTP-response-content-coding", "HTTP-response-timeout", "HTTP-upgrade-failed",
 	"HTTP-protocol-error", "loop-detected", "configuration-error", "internal-error",
+}
+
+// A clone of the default transport has this function, and sends by no node.
+func init() {
+	if usual, is := http.DefaultTransport.(*http.Transport); is {
+		usual.DialContext = func(context.Context, string, string) (net.Conn, error) { return nil, host.ErrNoConnections }
+	}
 }
 
 func isHandlers() bool { return true }

@@ -140,6 +140,7 @@ func TestOnANodeNetHTTPReachesTheHostsThatAreGranted(t *testing.T) {
 	check("together", "200 OK met, 200 OK met")
 	check("many", "all")
 	check("clone", "give a client no transport, or fetch.Transport")
+	check("own", "give a client no transport, or fetch.Transport")
 	check("https", "TLS-certificate-error")
 	check("zone", "17:06 CEST")
 	if drawn := ask("drawn"); drawn == ask("drawn") {

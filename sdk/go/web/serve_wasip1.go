@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -9,8 +10,14 @@ import (
 	"strconv"
 	"strings"
 
+	"shardloom/internal/host"
 	"shardloom/internal/wire"
 )
+
+// Who asks for a host hears why that fails. To name http.DefaultTransport here would add 3 MB to each component.
+func init() {
+	net.DefaultResolver.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, host.ErrNoConnections }
+}
 
 //go:wasmexport wasi:http/incoming-handler@0.2.0#handle
 func handle(incoming, out uint32) {

@@ -11,6 +11,9 @@ import (
 // IsCalling is whether a handler under test runs.
 var IsCalling atomic.Bool
 
+// ErrNoConnections is what a handler hears that tries to open one.
+var ErrNoConnections = errors.New(`a component opens no connections: import _ "shardloom/fetch", and give a client no transport, or fetch.Transport`)
+
 // Place is where and as what a guest runs.
 type Place struct {
 	// The shard whose requests the instance gets, and how many there are.

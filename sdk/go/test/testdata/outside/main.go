@@ -82,6 +82,7 @@ var ways = map[string]func() string{
 	"clone": func() string {
 		return told((&http.Client{Transport: http.DefaultTransport.(*http.Transport).Clone()}).Get(other))
 	},
+	"own":   func() string { return told((&http.Client{Transport: &http.Transport{}}).Get("http://other.invalid")) },
 	"https": func() string { return told(http.Get(strings.Replace(other, "http:", "https:", 1))) },
 	"zone": func() string {
 		zone, err := time.LoadLocation("Europe/Berlin")
