@@ -26,7 +26,7 @@ fn beside(module: &Path) -> Result<Vec<PathBuf>> {
 /// Makes a component of a module, unless it is newer than all that it is made of.
 pub(crate) fn build(module: &Path, out: &Path) -> Result<Made> {
     if !succeeds(Command::new("npm").arg("--version")) {
-        return Ok(Made::Missing("npm is not here: install Node.js 20.6 or later, with npm".into()));
+        return Ok(Made::Missing("npm is not here: install Node.js 20.10 or later, with npm".into()));
     }
     let sdk = repository().join("sdk/javascript");
     let mut sources = vec![repository().join("wit")];
@@ -35,7 +35,8 @@ pub(crate) fn build(module: &Path, out: &Path) -> Result<Made> {
     if made::is_newer(out, &sources) {
         return Ok(Made::Component);
     }
-    if !sdk.join("node_modules").exists() {
+    // npm writes this file last.
+    if !made::is_newer(&sdk.join("node_modules/.package-lock.json"), &[sdk.join("package-lock.json")]) {
         eprintln!("fetching the compiler of JavaScript components");
         let mut npm = Command::new("npm");
         npm.current_dir(&sdk).args(["ci", "--no-audit", "--no-fund", "--silent"]);

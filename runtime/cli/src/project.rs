@@ -154,8 +154,13 @@ impl DeployOptions {
 pub(super) enum Language {
     /// Rust, by cargo.
     Rust,
-    /// JavaScript or TypeScript, by npm.
-    #[value(alias = "js", alias = "typescript", alias = "ts")]
+    /// TypeScript, by npm.
+    #[value(alias = "ts")]
+    #[serde(alias = "ts")]
+    Typescript,
+    /// JavaScript, by npm. It is built as TypeScript is, so a project of either may have files of both.
+    #[value(alias = "js")]
+    #[serde(alias = "js")]
     Javascript,
     /// Python, by componentize-py.
     #[value(alias = "py")]
@@ -217,6 +222,7 @@ impl fmt::Display for Language {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Language::Rust => "Rust",
+            Language::Typescript => "TypeScript",
             Language::Javascript => "JavaScript",
             Language::Python => "Python",
             Language::C => "C",
@@ -244,6 +250,10 @@ mod tests {
         let deploy = DeployOptions::default();
         assert_eq!(project, Project { name: "a-1".into(), language: Language::Python, deploy });
         assert_eq!(project.component(Path::new("x")), Path::new("x/a-1.wasm"));
+        for word in ["ts", "typescript"] {
+            write(&format!("name = \"a\"\nlanguage = \"{word}\""));
+            assert_eq!(Project::open(directory.path()).unwrap().language, Language::Typescript);
+        }
         write("name = \"a\"\nlanguage = \"c\"\n[deploy]\nkey_from = \"body\"");
         assert!(refusal().contains("names no part of a request"));
     }

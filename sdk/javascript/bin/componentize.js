@@ -6,120 +6,20 @@
 //
 // SHARDLOOM_PROJECT names the directory of a project, which `shardloom build` does: packages from outside of it are refused then.
 
-import { existsSync, readFileSync } from "node:fs";
-import { cp, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
+import { readFileSync } from "node:fs";
+import { cp, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { dirname, join, resolve, sep } from "node:path";
+import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { componentize } from "componentize-qjs";
-import { build } from "esbuild";
 
-import { placesOf } from "./places.js";
+import { FOUND } from "../src/starting.js";
+import { HTTP, SDK, survey } from "./bundle.js";
 
-const HTTP = "wasi:http/types@0.3.0";
-const LOG = "wasi:logging/logging@0.1.0-draft";
-/** What most hosts of wasi:http have. */
-const COMMON = [
-  HTTP,
-  "wasi:cli/exit@0.2.0",
-  "wasi:cli/stderr@0.2.0",
-  "wasi:config/store@0.2.0-rc.1",
-  "wasi:keyvalue/atomics@0.2.0-draft",
-  "wasi:keyvalue/store@0.2.0-draft",
-  "wasi:random/random@0.3.0",
-];
-/** What handlers expect of the web and QuickJS has not: of these files those are put in that a handler uses. */
-const WEB = ["absent", "clone", "console", "crypto", "form", "headers", "messages", "random", "streams", "text", "url", "zones"];
-/** Those of their names that libraries look for in `globalThis`. */
-const GLOBALS = ["Headers", "ReadableStream", "Request", "Response", "TextDecoder", "TextEncoder", "URL", "console", "crypto", "structuredClone"];
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
-
-/** This package, whose own packages are those of each handler. */
-const SDK = fileURLToPath(new URL("..", import.meta.url));
-
-/** The name of this package is this very package, whatever the handler has beside it. */
-const OWN = {
-  name: "own",
-  setup({ onResolve }) {
-    // An interface that nothing is taken from is not to be in the component.
-    onResolve({ filter: /^(wasi|shardloom):/ }, ({ path }) => ({ path, external: true, sideEffects: false }));
-    onResolve({ filter: /^@shardloom\/guest(\/|$)/ }, ({ path }) => ({ path: fileURLToPath(import.meta.resolve(path)) }));
-  },
-};
-
-/** What stands for files of the SDK where its handler needs `COMMON` alone. */
-const STAND_INS = new Map([
-  ["src/mistake.js", 'export * from "./mistake-common.js";'],
-  // Its own imports make a circle, which is in every bundle. This import is there only if a handler uses it.
-  ["src/web/console.js", `export { log as console } from "${LOG}";`],
-].map(([path, contents]) => [join(SDK, path), { contents, resolveDir: dirname(join(SDK, path)) }]));
-
-/** Has the SDK do with `COMMON`: it needs no more of wasi:keyvalue than its first draft has. */
-const WITHIN_COMMON = {
-  name: "within-common",
-  setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^wasi:keyvalue\// }, ({ path, importer }) => {
-      const found = importer.startsWith(SDK) ? path.replace("-draft2", "-draft") : path;
-      return { path: found, external: true, sideEffects: false };
-    });
-    onLoad({ filter: /\.js$/ }, ({ path }) => STAND_INS.get(path));
-  },
-};
-
-/**
- * Bundles a handler with all that it imports, but for the host's interfaces; returns it, and the names of these: those that most hosts have,
- * where they are enough.
- */
-async function bundle(source, minify) {
-  const common = await bundleWith([WITHIN_COMMON, OWN], source, minify);
-  if (common.imports.includes(HTTP) && common.imports.every((one) => COMMON.includes(one))) return common;
-  return bundleWith([OWN], source, minify);
-}
-
-async function bundleWith(plugins, source, minify) {
-  const project = await realpath(process.env.SHARDLOOM_PROJECT || ".");
-  const { outputFiles, metafile } = await build({
-    entryPoints: [source],
-    bundle: true,
-    format: "esm",
-    target: "es2022",
-    minify,
-    write: false,
-    // Nothing is written there: the map names sources from it.
-    outfile: join(project, "bundle.js"),
-    sourcemap: "external",
-    metafile: true,
-    logLevel: "silent",
-    inject: WEB.map((name) => fileURLToPath(new URL(`../src/web/${name}.js`, import.meta.url))),
-    define: Object.fromEntries(GLOBALS.map((name) => [`globalThis.${name}`, name])),
-    plugins,
-  });
-  if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, Object.keys(metafile.inputs));
-  const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
-  const [map, script] = outputFiles.map((file) => file.text);
-  return { script, places: placesOf(JSON.parse(map), project, SDK), imports: [...new Set(imports.map((one) => one.path))] };
-}
-
-/**
- * Refuses packages that are not the project's: in a directory above it, esbuild finds what happens to be installed on this machine, and
- * another one builds something else, or nothing. The packages of an npm or pnpm workspace are those of its members.
- */
-function refuseStrangers(project, inputs) {
-  const packages = `${sep}node_modules${sep}`;
-  const isWorkspace = (directory) => {
-    const manifest = join(directory, "package.json");
-    if (existsSync(join(directory, "pnpm-workspace.yaml"))) return true;
-    return existsSync(manifest) && JSON.parse(readFileSync(manifest, "utf8")).workspaces !== undefined;
-  };
-  for (const path of inputs.map((input) => resolve(input))) {
-    if (path.startsWith(project + sep) || path.startsWith(SDK) || !path.includes(packages)) continue;
-    const [owner] = path.split(packages);
-    if (project.startsWith(owner + sep) && isWorkspace(owner)) continue;
-    throw new Error(`${path} is no package of the project: install it there, by \`npm install PACKAGE\` in ${project}`);
-  }
-}
+const DEFERRED = "settings are read outside of functions: so all code there runs at the start of each instance, and not once in the build";
 
 /** Writes the world of a component that has these imports into a directory, with the interfaces that it is made of; returns the directory. */
 async function world(imports, wit, directory) {
@@ -127,11 +27,63 @@ async function world(imports, wit, directory) {
   await mkdir(directory);
   await cp(join(wit, "deps"), deps, { recursive: true });
   await cp(wit, join(deps, "shardloom"), { recursive: true, filter: (path) => path !== join(wit, "deps") });
-  await cp(join(SDK, "wit"), join(deps, "wasi-cli"), { recursive: true });
+  for (const name of ["exit.wit", "stderr.wit"]) await cp(join(SDK, "wit", name), join(deps, "wasi-cli", name));
+  await cp(join(SDK, "wit/client.wit"), join(deps, "wasi-http-0.3/client.wit"));
   const handler = imports.includes(HTTP) ? "wasi:http/handler@0.3.0" : "shardloom:shard/handler@0.1.0";
   const lines = [...imports.map((one) => `import ${one};`), `export ${handler};`];
   await writeFile(join(directory, "component.wit"), `package shardloom:component;\nworld component { ${lines.join(" ")} }\n`);
   return directory;
+}
+
+/** Puts a bundle into QuickJS, which runs what it has outside of functions. */
+async function componentOf(bundled, wit) {
+  const work = await mkdtemp(join(tmpdir(), "shardloom-"));
+  try {
+    const { files, ranges } = bundled.places;
+    const sources = {
+      "stack.js": readFileSync(join(SDK, "src/stack.js"), "utf8"),
+      "places.js": `import { tellPlaces } from "./stack.js";\ntellPlaces(${JSON.stringify(files)}, ${JSON.stringify(ranges)});\n`,
+      "bundle.js": bundled.script,
+      // In this order, so that the handler's places are known when it begins.
+      "component.js": 'import "./places.js";\nexport * from "./bundle.js";\n',
+    };
+    for (const [name, source] of Object.entries(sources)) await writeFile(join(work, name), source);
+    const made = await componentize({
+      witPath: await world(bundled.imports, wit, join(work, "wit")),
+      jsSource: sources["component.js"],
+      jsPath: join(work, "component.js"),
+      moduleRoot: work,
+      // The handler of wasi:http 0.3 is asynchronous; ours is not.
+      sync: !bundled.imports.includes(HTTP),
+    });
+    return made.component;
+  } finally {
+    await rm(work, { recursive: true, force: true });
+  }
+}
+
+/** Builds a handler; a second time where the first build has found something outside of its functions. */
+async function built(source, { wit, minify }) {
+  const note = (words) => console.error(`note: ${words}`);
+  const { notes, bundle } = await survey(source, minify);
+  notes.forEach(note);
+  try {
+    return await componentOf(await bundle("watched"), resolve(wit));
+  } catch (error) {
+    const [, told] = new RegExp(`${FOUND}(.*})`).exec(error.message) ?? [];
+    if (told === undefined) throw error;
+    const found = JSON.parse(told);
+    (found.readsSettings ? [DEFERRED] : found.notes).forEach(note);
+    return componentOf(await bundle(found.readsSettings ? "deferred" : "built"), resolve(wit));
+  }
+}
+
+/** Versions of the compiler differ in how they pass numbers: with another one, calls would trap. */
+function expectOwnCompiler() {
+  const read = (url) => JSON.parse(readFileSync(url, "utf8"));
+  const wanted = read(join(SDK, "package.json")).dependencies["componentize-qjs"];
+  const { version } = read(new URL("package.json", import.meta.resolve("componentize-qjs")));
+  if (version !== wanted) throw new Error(`componentize-qjs ${version} is installed, and this SDK needs ${wanted}: \`npm install -D -E componentize-qjs@${wanted}\``);
 }
 
 async function main() {
@@ -145,34 +97,16 @@ async function main() {
   });
   const [source] = positionals;
   if (positionals.length !== 1 || !values.out) throw new Error(USAGE);
-  const work = await mkdtemp(join(tmpdir(), "shardloom-"));
-  try {
-    const bundled = await bundle(resolve(source), values.minify);
-    const { files, ranges } = bundled.places;
-    const sources = {
-      "stack.js": readFileSync(join(SDK, "src/stack.js"), "utf8"),
-      "places.js": `import { tellPlaces } from "./stack.js";\ntellPlaces(${JSON.stringify(files)}, ${JSON.stringify(ranges)});\n`,
-      "bundle.js": bundled.script,
-      // In this order, so that the handler's places are known when it begins.
-      "component.js": 'import "./places.js";\nexport * from "./bundle.js";\n',
-    };
-    for (const [name, source] of Object.entries(sources)) await writeFile(join(work, name), source);
-    const made = await componentize({
-      witPath: await world(bundled.imports, resolve(values.wit), join(work, "wit")),
-      jsSource: sources["component.js"],
-      jsPath: join(work, "component.js"),
-      moduleRoot: work,
-      // The handler of wasi:http 0.3 is asynchronous; ours is not.
-      sync: !bundled.imports.includes(HTTP),
-    });
-    await writeFile(values.out, made.component);
-    console.log(`${values.out}: ${made.component.length} bytes`);
-  } finally {
-    await rm(work, { recursive: true, force: true });
-  }
+  expectOwnCompiler();
+  const component = await built(resolve(source), values);
+  await writeFile(values.out, component);
+  console.log(`${values.out}: ${component.length} bytes`);
 }
 
 main().catch((error) => {
-  console.error(`shardloom-componentize: ${error.message}`);
+  // What QuickJS says before the error's own words tells nothing.
+  const words = error.message.replace(/^.*Failed to finish JavaScript module evaluation: /, "");
+  const advice = words.includes("top-level await") ? "\nWith `await` outside of functions, read settings within functions." : "";
+  console.error(`shardloom-componentize: ${words}${advice}`);
   process.exitCode = 1;
 });

@@ -4,6 +4,8 @@ import { join, relative, resolve, sep } from "node:path";
 
 import { decode } from "@jridgewell/sourcemap-codec";
 
+import { isInterface } from "./interfaces.js";
+
 /**
  * The files and ranges of a source map whose sources are named from `directory`. What the SDK is made of is null. Lines and columns
  * begin with 1, as QuickJS counts them.
@@ -12,7 +14,7 @@ export function placesOf(map, directory, sdk) {
   const own = ["src", "node_modules"].map((part) => join(sdk, part, sep));
   const files = map.sources.map((source) => {
     const path = resolve(directory, source);
-    return own.some((part) => path.startsWith(part)) ? null : relative(directory, path).replaceAll(sep, "/");
+    return isInterface(source) || own.some((part) => path.startsWith(part)) ? null : relative(directory, path).replaceAll(sep, "/");
   });
   const ranges = [];
   let last = "";

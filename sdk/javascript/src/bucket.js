@@ -5,6 +5,7 @@ import { open } from "wasi:keyvalue/store@0.2.0-draft2";
 
 import { bytesOf } from "./bytes.js";
 import { ServerError } from "./http-error.js";
+import { expectCall } from "./starting.js";
 import { decode, encode } from "./utf8.js";
 import { Expiry, wordsOf } from "./write.js";
 
@@ -106,6 +107,7 @@ class Bucket {
   }
 
   #ask(what) {
+    expectCall("state is used");
     try {
       this.#opened ??= open(this.#name);
       return what(this.#opened);

@@ -2,14 +2,14 @@
 
 import type { Handler } from "wasi:http/handler@0.3.0";
 import type { Expiry } from "./expiry.js";
+import type { AsJson, Json } from "./json.js";
 
 export type { Handler };
 
 /** Text stands for its UTF-8. */
 export type Bytes = string | Uint8Array;
 
-/** What JSON can say. */
-export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json | undefined };
+export type { AsJson, Json };
 
 /** One request, with its body: the host holds it whole, so nothing of it has to be awaited. */
 export class Request {
@@ -65,7 +65,7 @@ export interface ResponseInit {
 export class Response {
   constructor(body?: Bytes | null, init?: ResponseInit);
   /** A response of JSON. */
-  static json(value: Json, init?: ResponseInit): Response;
+  static json<T>(value: AsJson<T>, init?: ResponseInit): Response;
   readonly status: number;
   readonly headers: [string, string][];
   readonly body: Uint8Array;
@@ -90,18 +90,25 @@ export class HttpError extends Error {
   readonly status: number;
 }
 
+/** What `fetch` throws where it gets no response. One that is not caught is a response of 502, which says why. */
+export class FetchError extends TypeError {
+  private constructor();
+  /** The cause as wasi:http names it: `HTTP-request-denied`, `connection-refused` and so on. */
+  readonly code: string;
+}
+
 /** A part of the state: values under keys of text. A request is one transaction. */
 export interface Bucket {
   /** The bytes under a key; undefined where there is nothing. */
   get(key: string): Uint8Array | undefined;
   /** The text under a key. Throws an HttpError of 500 where it is not text. */
   getText(key: string): string | undefined;
-  /** The JSON value under a key. */
-  getJson(key: string): unknown;
+  /** The JSON value under a key; undefined where there is nothing. `T` is what was written there: nothing checks it. */
+  getJson<T = unknown>(key: string): T | undefined;
   /** Writes text or bytes under a key: for good, or until they expire. Throws an HttpError of 500 where that is not taken. */
   set(key: string, value: Bytes, expiry?: Expiry): void;
   /** Writes a value as JSON. Throws an HttpError of 500 where that is not taken. */
-  setJson(key: string, value: Json, expiry?: Expiry): void;
+  setJson<T>(key: string, value: AsJson<T>, expiry?: Expiry): void;
   /** Removes a key and its value; it is no error where there is none. */
   delete(key: string): void;
   /** Whether there is anything under a key. */

@@ -1,9 +1,8 @@
 // Components of wasi:http in JavaScript: what a guest exports, and what it works with. README.md shows it at work.
 
-import { getRandomBytes } from "wasi:random/random@0.3.0";
-
 import { bucket } from "./bucket.js";
 import { Failure } from "./failure.js";
+import { FetchError } from "./fetch-error.js";
 import { HttpError, ServerError } from "./http-error.js";
 import { Request, Response } from "./http-message.js";
 import { log } from "./log.js";
@@ -11,8 +10,9 @@ import { endBy } from "./mistake.js";
 import { setting } from "./setting.js";
 import { decode, encode } from "./utf8.js";
 import { receive, send } from "./wasi-http.js";
+import { crypto } from "./web/crypto.js";
 
-export { bucket, decode, encode, HttpError, log, Request, Response };
+export { bucket, decode, encode, FetchError, HttpError, log, Request, Response };
 
 /**
  * Makes the component's export of a function from request to response: `export const handler = serve(request => ...)`.
@@ -30,6 +30,7 @@ export function serve(answer) {
         if (error instanceof HttpError) return send(new Response(`${error.message}\n`, { status: error.status }));
         // A timer or a message that was not taken: their modules are those of shard handlers, too.
         if (error instanceof Failure) return send(new Response(`${error.message}\n`, { status: 500 }));
+        if (error instanceof FetchError) return send(new Response(`${error.message}\n`, { status: 502 }));
         endBy(error);
         throw error;
       }
@@ -50,13 +51,7 @@ export function config(key) {
 
 /** Random bytes that nobody can guess. */
 export function randomBytes(length) {
-  const bytes = new Uint8Array(length);
-  for (let at = 0; at < length; ) {
-    const some = getRandomBytes(length - at);
-    bytes.set(some, at);
-    at += some.length;
-  }
-  return bytes;
+  return crypto.getRandomValues(new Uint8Array(length));
 }
 
 /** The same as text: two hexadecimal digits a byte. */

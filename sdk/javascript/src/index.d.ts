@@ -2,6 +2,7 @@
 
 import type { Handler } from "shardloom:shard/handler@0.1.0";
 import type { Expiry } from "./expiry.js";
+import type { AsJson, Json } from "./json.js";
 import { type Place, place } from "./place.js";
 
 export { type Handler, type Place, place };
@@ -9,8 +10,7 @@ export { type Handler, type Place, place };
 /** Text stands for its UTF-8. */
 export type Bytes = string | Uint8Array;
 
-/** What JSON can say. */
-export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json | undefined };
+export type { AsJson, Json };
 
 /** One call, as the guest gets it. */
 export class Request {
@@ -45,7 +45,7 @@ export function reply(body?: Bytes, headers?: [string, string][] | Record<string
 /** A reply of text. */
 export function text(body: string): Reply;
 /** A reply of JSON. */
-export function json(value: Json): Reply;
+export function json<T>(value: AsJson<T>): Reply;
 
 /** What a handler answers: text, bytes or nothing, too. */
 export type Answer = Reply | Bytes | void;
@@ -103,12 +103,12 @@ export const state: {
   get(key: Bytes): Uint8Array | undefined;
   /** The text under a key. Throws Failed where it is not text. */
   getText(key: Bytes): string | undefined;
-  /** The JSON value under a key. */
-  getJson(key: Bytes): unknown;
+  /** The JSON value under a key; undefined where there is nothing. `T` is what was written there: nothing checks it. */
+  getJson<T = unknown>(key: Bytes): T | undefined;
   /** Writes text or bytes under a key: for good, or until they expire. */
   set(key: Bytes, value: Bytes, expiry?: Expiry): void;
   /** Writes a value as JSON. */
-  setJson(key: Bytes, value: Json, expiry?: Expiry): void;
+  setJson<T>(key: Bytes, value: AsJson<T>, expiry?: Expiry): void;
   /** Removes a key and its value; it is no error where there is none. */
   delete(key: Bytes): void;
   /** Reads rows in order of their keys, page by page as they are asked for. */

@@ -2,8 +2,11 @@
 
 import { current } from "shardloom:shard/shard-info@0.1.0";
 
+import { expectCall } from "./starting.js";
+
 /** Where the instance runs now. */
 export function place() {
+  expectCall("the place is known");
   const found = current();
   return { ...found, epoch: Number(found.epoch), version: Number(found.version) };
 }

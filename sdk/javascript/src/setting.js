@@ -1,13 +1,22 @@
 // The settings of the deployment.
 
-import { get } from "wasi:config/store@0.2.0-rc.1";
+import { get, getAll } from "wasi:config/store@0.2.0-rc.1";
+
+import { expectDeployment } from "./starting.js";
 
 /** A setting; undefined where it is not set. What is thrown where it cannot be read is for the caller to say. */
 export function setting(key, Unreadable) {
+  expectDeployment();
   try {
     return get(key) ?? undefined;
   } catch (error) {
     if (error?.payload?.tag === undefined) throw error;
     throw new Unreadable(`the setting ${key} cannot be read: ${error.payload.val}`);
   }
+}
+
+/** All of them, as pairs of name and value. */
+export function settings() {
+  expectDeployment();
+  return getAll();
 }

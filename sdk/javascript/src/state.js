@@ -4,6 +4,7 @@ import * as store from "shardloom:shard/store@0.1.0";
 
 import { bytesOf } from "./bytes.js";
 import { Failed } from "./failure.js";
+import { expectCall } from "./starting.js";
 import { decode } from "./utf8.js";
 import { Expiry, written } from "./write.js";
 
@@ -33,6 +34,7 @@ class Row {
 export const state = Object.freeze({
   /** The bytes under a key; undefined where there is nothing. */
   get(key) {
+    expectCall("state is read");
     return store.get(bytesOf(key)) ?? undefined;
   },
 
@@ -74,6 +76,7 @@ export const state = Object.freeze({
     if (prefix !== undefined && (start !== undefined || end !== undefined)) {
       throw new TypeError("a scan takes a prefix, or start and end");
     }
+    expectCall("state is read");
     let from = bytesOf(prefix ?? start ?? "");
     const before = prefix === undefined ? (end === undefined ? null : bytesOf(end)) : after(from);
     for (let left = limit; left > 0; ) {

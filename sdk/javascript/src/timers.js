@@ -4,6 +4,7 @@ import * as calendar from "shardloom:shard/calendar@0.1.0";
 import * as host from "shardloom:shard/timers@0.1.0";
 
 import { bytesOf } from "./bytes.js";
+import { expectCall } from "./starting.js";
 import { written } from "./write.js";
 
 /** The most timers that the host gives at once. */
@@ -30,6 +31,7 @@ export function cancel(name) {
 
 /** The key's timers, by name. */
 export function all() {
+  expectCall("timers are read");
   const found = [];
   for (;;) {
     const page = host.list(found.at(-1)?.name ?? null, PAGE_TIMERS);

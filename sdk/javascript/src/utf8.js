@@ -53,34 +53,13 @@ function encodeFrom(text, start, ascii) {
  * @param {Uint8Array} bytes
  */
 export function decode(bytes) {
-  let text = "";
-  let units = [];
-  for (let at = 0; at < bytes.length; ) {
-    const first = bytes[at++];
-    if (first < 0x80) {
-      units.push(first);
-    } else {
-      const more = first < 0xc2 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : first < 0xf5 ? 3 : 0;
-      if (more === 0 || at + more > bytes.length) return undefined;
-      let point = first & (0x3f >> more);
-      for (let left = more; left > 0; left--) {
-        const next = bytes[at++];
-        if ((next & 0xc0) !== 0x80) return undefined;
-        point = (point << 6) | (next & 0x3f);
-      }
-      // Longer than needed, a surrogate, or beyond Unicode.
-      const least = more === 1 ? 0x80 : more === 2 ? 0x800 : 0x10000;
-      if (point < least || point > 0x10ffff || (point >= 0xd800 && point <= 0xdfff)) return undefined;
-      if (point > 0xffff) {
-        units.push(0xd7c0 + (point >> 10), 0xdc00 | (point & 0x3ff));
-      } else {
-        units.push(point);
-      }
-    }
-    if (units.length >= CHUNK) {
-      text += String.fromCharCode.apply(null, units);
-      units = [];
-    }
+  // The engine's own functions do it: a loop over the bytes takes many times as long.
+  const parts = [];
+  for (let at = 0; at < bytes.length; at += CHUNK) parts.push(String.fromCharCode.apply(null, bytes.slice(at, at + CHUNK)));
+  try {
+    return decodeURIComponent(escape(parts.join("")));
+  } catch (error) {
+    if (error instanceof URIError) return undefined;
+    throw error;
   }
-  return text + String.fromCharCode.apply(null, units);
 }

@@ -12,24 +12,18 @@ export async function receive(incoming) {
   const head = {
     method: method.tag === "other" ? method.val : method.tag.toUpperCase(),
     target: incoming.getPathWithQuery() ?? "/",
-    headers: incoming.getHeaders().copyAll().map(([name, value]) => [name.toLowerCase(), headerText(value)]),
+    headers: pairsOf(incoming),
     scheme: scheme === null ? undefined : (scheme.val ?? scheme.tag.toLowerCase()),
     authority: incoming.getAuthority() ?? undefined,
   };
-  const taken = wit.Future.from({ tag: "ok" }, wit.Future.RESULT_VOID_ERROR_CODE);
-  const [stream, trailers] = http.Request.consumeBody(incoming, taken.readable);
-  const parts = [];
-  for await (const part of stream) parts.push(part);
+  const [body, trailers] = await wholeOf(http.Request, incoming);
   trailers.drop();
-  return new Request({ ...head, body: joined(parts) });
+  return new Request({ ...head, body });
 }
 
 /** Gives a response to the host, which takes the body when the handler has returned. */
 export function send({ status, headers, body }) {
-  const fields = headersOf(headers);
-  const contents = body.length === 0 ? null : wit.Stream.from([body], wit.Stream.U8).readable;
-  const trailers = wit.Future.from({ tag: "ok", val: null }, wit.Future.RESULT_OPTION_OTHER_ERROR_CODE);
-  const [response, sent] = http.Response.new(fields, contents, trailers.readable);
+  const [response, sent] = http.Response.new(headersOf(headers), contentsOf(body), trailersOf());
   sent.drop();
   try {
     response.setStatusCode(status);
@@ -40,7 +34,32 @@ export function send({ status, headers, body }) {
   return response;
 }
 
-function headersOf(headers) {
+/** The body of a request or a response of the host's, whose class is `Kind`, and the future of its trailers. */
+export async function wholeOf(Kind, message) {
+  const taken = wit.Future.from({ tag: "ok" }, wit.Future.RESULT_VOID_ERROR_CODE);
+  const [stream, trailers] = Kind.consumeBody(message, taken.readable);
+  const parts = [];
+  for await (const part of stream) parts.push(part);
+  return [joined(parts), trailers];
+}
+
+/** The headers of either, names in lower case. */
+export function pairsOf(message) {
+  return message.getHeaders().copyAll().map(([name, value]) => [name.toLowerCase(), headerText(value)]);
+}
+
+/** A body as the host takes it. */
+export function contentsOf(body) {
+  return body.length === 0 ? null : wit.Stream.from([body], wit.Stream.U8).readable;
+}
+
+/** No trailers, as the host takes that. */
+export function trailersOf() {
+  return wit.Future.from({ tag: "ok", val: null }, wit.Future.RESULT_OPTION_OTHER_ERROR_CODE).readable;
+}
+
+/** Headers as the host takes them. */
+export function headersOf(headers) {
   const fields = new http.Fields();
   for (const [name, value] of headers) {
     try {

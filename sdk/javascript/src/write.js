@@ -1,6 +1,7 @@
 // Writes: how long a value stays, and what a handler hears of a write that the host does not take.
 
 import { Failed, Invalid } from "./failure.js";
+import { expectCall } from "./starting.js";
 
 /** The host's errors that have no words of their own. */
 const WORDS = { "quota-exceeded": "this shard has no room for more keys", closed: "the reply has begun" };
@@ -25,6 +26,7 @@ export class Expiry {
 
 /** Does a write, of state, timers or messages, and gives what it gives; where it is not taken, throws the refusal for the caller. */
 export function written(write) {
+  expectCall("state, timers and messages are written");
   try {
     return write();
   } catch (error) {

@@ -17,12 +17,12 @@ async function put(path, text) {
   await writeFile(path, text);
 }
 
-/** Builds the handler of a project; gives what went wrong, or nothing. */
+/** Builds the handler of a project; gives what went wrong, or the notes. */
 function build(project, env = {}, more = []) {
   const words = [join(SDK, "bin/componentize.js"), "handler.js", "--out", "out.wasm", ...more];
   const settings = { cwd: project, env: { ...process.env, SHARDLOOM_PROJECT: project, ...env } };
   return new Promise((done) => {
-    execFile(process.execPath, words, settings, (error, _, said) => done(error ? said : ""));
+    execFile(process.execPath, words, settings, (error, _, said) => done(error ? `failed: ${said}` : said));
   });
 }
 
@@ -105,8 +105,32 @@ test("a component of wasi:http imports what most hosts have, unless its handler 
       await put(join(project, "handler.js"), source);
       assert.equal(await build(project), "");
       const built = await readFile(join(project, "out.wasm"));
+      assert.ok(!built.includes("wasi:http/client@"), source);
       assert.equal(built.includes("wasi:logging/logging@"), !isCommon, source);
       assert.equal(built.includes("wasi:keyvalue/store@0.2.0-draft2"), !isCommon, source);
+    }
+  } finally {
+    await rm(project, { recursive: true, force: true });
+  }
+});
+
+test("what would be wrong on a cluster is said by the build, with its line", { skip }, async () => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  try {
+    const cases = [
+      ['export default { fetch() {} };', /^failed: .*the default export has a `fetch`.*serveFetch/],
+      ['export default () => "";', /^failed: .*the default export is no handler/],
+      ['export const answer = serve(() => "");', /^failed: .*exports no handler/],
+      ['const first = state.get("a"); export default serve(() => first);', /^failed: .*state is read within a call alone[^]*handler\.js:2/],
+      [
+        "const id = Math.random();\nconst begun = new Date();\nexport default serve(() => `${id} ${begun} ${fetch('a')} ${new Intl.ListFormat()}`);",
+        /^note: a guest has no Intl.ListFormat.*\nnote: fetch throws in a shard handler.*\nnote: handler.js:2 draws random.*\nnote: handler.js:3 reads the clock/,
+      ],
+      ['const day = new Date(0), url = new URL("http://a");\nexport default serve(() => `${day} ${url} ${Date.now()} ${process.env.A}`);', /^$/],
+    ];
+    for (const [source, said] of cases) {
+      await put(join(project, "handler.js"), `import { serve, state } from "@shardloom/guest";\n${source}\n`);
+      assert.match(await build(project), said, source);
     }
   } finally {
     await rm(project, { recursive: true, force: true });

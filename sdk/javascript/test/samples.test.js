@@ -68,3 +68,9 @@ test("a bucket's name that is too long is refused as on a node", async () => {
   assert.deepEqual([refused.status, refused.text], [500, "the bucket's name has 256 bytes; at most 255 are taken\n"]);
   assert.equal((await world.request(handler, "GET", `/${"a".repeat(254)}`)).status, 204);
 });
+
+test("a price is asked of another host in the README's sample", async () => {
+  const handler = await handlerOf(shownIn("Requests to other hosts"));
+  world.answers("https://api.example.com/prices", { json: { tea: 3 } });
+  assert.equal((await world.request(handler, "GET", "/tea")).text, '{"price":3}');
+});

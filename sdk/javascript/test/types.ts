@@ -59,3 +59,36 @@ timers.repeat("name", { every: "1 day", first: "03:00" }, "method");
 bucket("visits").get(new Uint8Array());
 // @ts-expect-error A response is no plain object.
 http(() => ({ status: 200 }));
+
+interface Share {
+  who: string;
+  cents: number;
+  note?: string;
+}
+interface Expense {
+  shares: readonly Share[];
+  paid: Record<string, Share>;
+  parts: Expense[];
+  pair: [number, Share | null];
+}
+declare const expense: Expense;
+declare const dated: { share: Share; at: Date };
+state.setJson("key", expense);
+bucket("visits").setJson("key", [expense]);
+json({ expense, count: 1 });
+Response.json(expense);
+export const keep = <T extends Json>(value: T) => state.setJson("key", value);
+export const read: Share | undefined = state.getJson<Share>("key");
+world.answers("https://api.example.com", { json: expense });
+export const addresses: string[] = world.fetched().map((request) => request.url);
+
+// @ts-expect-error A Date would come back as text.
+state.setJson("key", dated);
+// @ts-expect-error A Map would come back empty.
+state.setJson("key", new Map([["a", 1]]));
+// @ts-expect-error JSON has no bigint.
+json({ expense, count: 1n });
+// @ts-expect-error Nothing has no form in JSON.
+json(undefined);
+// @ts-expect-error What is read is unknown until its type is said.
+state.getJson("key").cents;

@@ -72,7 +72,7 @@ test("what a guest has not is missing in its tests, too, and is there again afte
   const later = serve(() => String(setTimeout(() => {}, 1)));
   assert.throws(() => world.call(later, "key"), /a guest has no setTimeout/);
   const zoned = serve(() => new Date(0).toLocaleString("en", { timeZone: "Europe/Berlin" }));
-  assert.throws(() => world.call(zoned, "key"), /time zone Europe\/Berlin/);
+  assert.throws(() => world.call(zoned, "key"), /time zone Europe\/Berlin is not in this component/);
   clearTimeout(setTimeout(() => {}, 1));
   assert.match(new Date(0).toLocaleString("en", { timeZone: "Europe/Berlin" }), /1:00/);
 });

@@ -1,4 +1,7 @@
-// Resolves the host's interfaces to what `world.js` holds of each, and this package's name to this very package.
+// Resolves the host's interfaces to what `world.js` holds of each, and this package's name to this very package. Other modules
+// are loaded as the build takes them.
+
+import { loadAsBuilt, resolveAsBuilt } from "./as-built.js";
 
 const NAMES = {
   "shardloom:shard/store@0.1.0": ["store", ["get", "set", "delete", "scan"]],
@@ -11,6 +14,7 @@ const NAMES = {
   "wasi:config/store@0.2.0-rc.1": ["settings", ["get", "getAll"]],
   "wasi:keyvalue/store@0.2.0-draft2": ["keyvalue", ["open"]],
   "wasi:keyvalue/atomics@0.2.0-draft2": ["keyvalue", ["increment"]],
+  "wasi:http/client@0.3.0": ["client", ["send"]],
   "wasi:cli/exit@0.2.0": ["ending", ["exit"]],
   "wasi:random/random@0.3.0": ["random", ["getRandomBytes"]],
 };
@@ -22,11 +26,11 @@ export async function resolve(specifier, context, next) {
   if (specifier === HTTP) return { url: new URL("./http.js", import.meta.url).href, shortCircuit: true };
   if (/^@shardloom\/guest(\/|$)/.test(specifier)) return next(specifier, { ...context, parentURL: import.meta.url });
   if (Object.hasOwn(NAMES, specifier)) return { url: specifier, shortCircuit: true };
-  return next(specifier, context);
+  return resolveAsBuilt(specifier, context, next);
 }
 
 export async function load(url, context, next) {
-  if (!Object.hasOwn(NAMES, url)) return next(url, context);
+  if (!Object.hasOwn(NAMES, url)) return loadAsBuilt(url, context, next);
   const [part, functions] = NAMES[url];
   const lines = functions.map(
     (name) => `const _${name} = (...args) => world.${part}.${name}(...args); export { _${name} as ${name} };`,

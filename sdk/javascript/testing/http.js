@@ -9,7 +9,7 @@ const NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
 /** The part of `wit`, a global of QuickJS, that moves bodies. */
 class Held {
   constructor(value) {
-    this.readable = { value, drop() {}, [Symbol.asyncIterator]: () => value[Symbol.iterator]() };
+    this.readable = { value, read: async () => value, drop() {}, [Symbol.asyncIterator]: () => value[Symbol.iterator]() };
   }
 
   static from(value) {
@@ -37,6 +37,27 @@ export class Fields {
 export class Request {
   constructor(asked) {
     this.asked = asked;
+  }
+
+  /** One that a guest sends. */
+  static new(headers, contents) {
+    return [Object.assign(new Request({}), { headers, contents }), new Held(null).readable];
+  }
+
+  setMethod({ tag, val }) {
+    this.asked.method = val ?? tag.toUpperCase();
+  }
+
+  setScheme({ tag }) {
+    this.asked.scheme = tag.toLowerCase();
+  }
+
+  setAuthority(authority) {
+    this.asked.authority = authority;
+  }
+
+  setPathWithQuery(target) {
+    this.asked.target = target;
   }
 
   getMethod() {
@@ -84,6 +105,32 @@ export class Response {
     if (status < 100 || status > 999) throw failing();
     this.status = status;
   }
+
+  /** One that another host has answered; `error` is the cause for which its body breaks off. */
+  static answered({ status, headers, body, error }) {
+    const fields = new Fields();
+    fields.entries = headers.map(([name, value]) => [name, encode(value)]);
+    return Object.assign(new Response(), { status, headers: fields, body, error });
+  }
+
+  getStatusCode() {
+    return this.status;
+  }
+
+  getHeaders() {
+    return this.headers;
+  }
+
+  static consumeBody({ body, error }) {
+    return [new Held([body]).readable, new Held(error ? { tag: "err", val: { tag: error } } : { tag: "ok", val: null }).readable];
+  }
+}
+
+/** Nothing takes time here. */
+export class RequestOptions {
+  setConnectTimeout() {}
+  setFirstByteTimeout() {}
+  setBetweenBytesTimeout() {}
 }
 
 /** A request as the host gives it. */
@@ -91,7 +138,7 @@ export function incoming(asked) {
   return new Request(asked);
 }
 
-/** A response as the host takes it. */
+/** A response, or the headers and the body of a request, as the host takes them. */
 export async function outgoing({ status, headers, contents }) {
   const parts = [];
   if (contents !== null) for await (const part of contents) parts.push(part);
@@ -100,6 +147,6 @@ export async function outgoing({ status, headers, contents }) {
 }
 
 /** What QuickJS throws for the error of an import's result. */
-function failing(tag) {
+export function failing(tag) {
   return Object.assign(new Error("[object Object] (see error.payload)"), { payload: tag && { tag } });
 }

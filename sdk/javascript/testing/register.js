@@ -2,4 +2,9 @@
 
 import { register } from "node:module";
 
+// A guest's clock shows UTC, wherever the machine is.
+process.env.TZ = "UTC";
+// Errors name the lines of TypeScript.
+process.setSourceMapsEnabled(true);
+
 register("./hooks.js", import.meta.url);

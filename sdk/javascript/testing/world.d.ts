@@ -31,13 +31,31 @@ export interface Message {
   readonly body: Uint8Array;
 }
 
+/** What another host answers. */
+export interface Answer {
+  /** 200, unless it is said. */
+  status?: number;
+  headers?: Record<string, string> | [string, string][];
+  body?: Bytes;
+  /** A value that is the body, as JSON. */
+  json?: unknown;
+  /** A cause of wasi:http, as `connection-refused`: there is no response, or with a body one that breaks off behind it. */
+  error?: string;
+}
+
+/** A request that another host has got. */
+export interface Fetched extends Reply {
+  method: string;
+  url: string;
+}
+
 /** The host of a handler under test: `shardloom world` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
 export const world: {
   /** Whether `set` is refused for want of room. */
   full: boolean;
   /** The settings of the deployment. */
   config: Record<string, string>;
-  /** What the deployment grants, as `call:NAME`: messages to other workloads are refused. Undefined, as at first, the project's grants count. */
+  /** What the deployment grants, as `call:NAME` and `http:HOST`: other messages and requests are refused. Undefined, as at first, the project's grants count. */
   grants: string[] | undefined;
   /** Why settings cannot be read, if they cannot. */
   unreadable: string | undefined;
@@ -91,6 +109,10 @@ export const world: {
    * other messages for its key wait.
    */
   deliver(): Promise<(Reply | Refusal | Response)[]>;
+  /** Says what an address answers to `fetch`, by any method, until it is said again. A request to any other one fails the test. */
+  answers(url: string, answer?: Answer): void;
+  /** The requests that other hosts have got, in order. */
+  fetched(): Fetched[];
   /** What the clock shows, also to a handler's `Date`, in milliseconds since 1970: it stands still but for `advance`. */
   now(): number;
   /** The timers that a key has, by name. */

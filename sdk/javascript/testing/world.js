@@ -5,8 +5,11 @@ import { randomFillSync } from "node:crypto";
 
 import { bytesOf } from "../src/bytes.js";
 import { decode, encode } from "../src/utf8.js";
+import { fetch } from "../src/fetching.js";
+import { fetch as noFetch } from "../src/web/no-fetch.js";
 import { Bucket } from "./buckets.js";
 import { asGuest } from "./guest.js";
+import { Hosts } from "./hosts.js";
 import { incoming, outgoing } from "./http.js";
 import { Declined, ask, rows, text } from "./pipe.js";
 
@@ -47,6 +50,7 @@ class World {
       open: (name) => new Bucket(name, () => this.full),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
+    this.client = { send: (request) => this.hosts.send(request, this.grants) };
     // What follows is for the test to see.
     this.ending = { exit: () => {} };
     this.random = { getRandomBytes: (length) => randomFillSync(new Uint8Array(length)) };
@@ -71,6 +75,7 @@ class World {
     this.grants = undefined;
     this.unreadable = undefined;
     this.logged = [];
+    this.hosts = new Hosts();
     this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload, version: 1 };
   }
 
@@ -142,6 +147,16 @@ class World {
     return rows(5, "messages").map(shown);
   }
 
+  /** Says what another host answers to `fetch`, from here on. */
+  answers(url, answer = {}) {
+    this.hosts.answers(url, answer);
+  }
+
+  /** The requests that other hosts have got, in order. */
+  fetched() {
+    return this.hosts.fetched.slice();
+  }
+
   /** What the clock shows. */
   now() {
     return Number(text(ask("now")[0]));
@@ -168,7 +183,7 @@ class World {
 
   /** Has a shard handler carry out a call that has begun. */
   handle(handler, request) {
-    const end = this.run(request.key, ({ key, method, body, from }) => {
+    const end = this.run(request.key, noFetch, ({ key, method, body, from }) => {
       try {
         return this.handle(handler, { key, method, headers: headersOf(from), body });
       } catch (error) {
@@ -191,13 +206,14 @@ class World {
 
   /** The same for a component of wasi:http. What it has changed is kept if the status of the response is below `keptBelow`. */
   async answer(handler, key, { body, ...head }, keptBelow) {
-    const end = this.run(key, ({ key, method, body, from }) => {
+    const end = this.run(key, fetch, ({ key, method, body, from }) => {
       const target = method.startsWith("/") ? method : `/${method}`;
       return this.answer(handler, key, { method: "POST", target, headers: headersOf(from), body, scheme: "http" }, 400);
     });
     let how = "raised";
     try {
       const response = await outgoing(await handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
+      this.hosts.expectAllAnswered();
       how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
       return { ...response, text: decode(response.body) };
     } finally {
@@ -206,9 +222,9 @@ class World {
   }
 
   /** Has a handler run, whose timers and messages are carried out by `fire`; gives what ends its call. */
-  run(key, fire) {
+  run(key, itsFetch, fire) {
     this.underWay = { key, fire };
-    const bringBack = asGuest(this.now());
+    const bringBack = asGuest(this.now(), itsFetch);
     return (how) => {
       bringBack();
       this.underWay = undefined;

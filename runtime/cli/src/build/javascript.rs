@@ -1,4 +1,4 @@
-//! JavaScript: the SDK's own script bundles the handler and puts it into QuickJS.
+//! TypeScript and JavaScript: the SDK's own script bundles the handler and puts it into QuickJS.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ const HANDLERS: [&str; 2] = ["handler.ts", "handler.js"];
 pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
     if !works(tool("npm", directory).arg("--version")) {
         bail!(
-            "npm is not there: install Node.js 20.6 or later, with npm (Debian, Ubuntu: `apt-get install nodejs npm`; else https://nodejs.org/en/download)"
+            "npm is not there: install Node.js 20.10 or later, with npm (Debian, Ubuntu: `apt-get install nodejs npm`; else https://nodejs.org/en/download)"
         );
     }
     let Some(handler) = HANDLERS.into_iter().find(|handler| directory.join(handler).exists()) else {

@@ -77,7 +77,7 @@ pub(super) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathB
     let begun = Begun::new(directory, project)?;
     let built = match project.language {
         Language::Rust => rust::build(directory, &out),
-        Language::Javascript => javascript::build(directory, &out),
+        Language::Typescript | Language::Javascript => javascript::build(directory, &out),
         Language::Python => python::build(directory, &out),
         // Who takes requests by wasi:http says where their key is.
         Language::C if project.deploy.key_from.is_some() => c::build(directory, &out, c::HTTP),

@@ -5,7 +5,8 @@
 use super::super::project::{Language, Project};
 use super::embedded::{
     C, C_BEGUN, C_HTTP_BEGUN, Embedded, GO, GO_BEGUN, GO_HTTP_BEGUN, JAVASCRIPT, JAVASCRIPT_BEGUN,
-    JAVASCRIPT_HTTP_BEGUN, PYTHON, PYTHON_BEGUN, PYTHON_HTTP_BEGUN, RUST, RUST_BEGUN, RUST_HTTP_BEGUN, WIT,
+    JAVASCRIPT_HTTP_BEGUN, PYTHON, PYTHON_BEGUN, PYTHON_HTTP_BEGUN, RUST, RUST_BEGUN, RUST_HTTP_BEGUN,
+    TYPESCRIPT_BEGUN, TYPESCRIPT_HTTP_BEGUN, WIT,
 };
 
 /// A file of a new directory.
@@ -37,7 +38,7 @@ pub(super) fn files(project: &Project, http: bool) -> Vec<File> {
             files.note_program(SDK);
             files.below(&format!("{SDK}/wit"), WIT);
         }
-        Language::Javascript => {
+        Language::Typescript | Language::Javascript => {
             files.below(SDK, JAVASCRIPT);
             files.note_program(SDK);
             files.below("wit", WIT);
@@ -68,6 +69,8 @@ fn begun(language: Language, http: bool) -> &'static [Embedded] {
     match (language, http) {
         (Language::Rust, false) => RUST_BEGUN,
         (Language::Rust, true) => RUST_HTTP_BEGUN,
+        (Language::Typescript, false) => TYPESCRIPT_BEGUN,
+        (Language::Typescript, true) => TYPESCRIPT_HTTP_BEGUN,
         (Language::Javascript, false) => JAVASCRIPT_BEGUN,
         (Language::Javascript, true) => JAVASCRIPT_HTTP_BEGUN,
         (Language::Python, false) => PYTHON_BEGUN,
@@ -158,7 +161,9 @@ mod tests {
         assert_eq!(named(RUST), below("sdk/rust", &own));
         assert_eq!(named(GO), below("sdk/go", &["conformance", "test"]));
         for (embedded, sdk, part) in [
+            (JAVASCRIPT, "sdk/javascript", "bin"),
             (JAVASCRIPT, "sdk/javascript", "src"),
+            (JAVASCRIPT, "sdk/javascript", "wit"),
             (JAVASCRIPT, "sdk/javascript", "testing"),
             (PYTHON, "sdk/python", "shardloom_guest"),
             (PYTHON, "sdk/python", "shardloom_http"),

@@ -21,8 +21,9 @@ use super::project::{DeployOptions, Language, PROJECT_FILE, Project, check_name}
 /// Make a directory with a workload that works, to begin with.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  shardloom new greeter --lang rust
-  shardloom new site --lang js --http")]
+  shardloom new greeter --lang ts
+  shardloom new site --lang ts --http
+  shardloom new counter --lang rust")]
 pub struct New {
     /// The workload's name; the directory is called so, too.
     name: String,
@@ -52,7 +53,15 @@ impl New {
         write(begun.path(), &project, self.http)?;
         fs::set_permissions(begun.path(), fs::Permissions::from_mode(0o755)).context("its permissions")?;
         fs::rename(begun.path(), &directory).with_context(|| directory.display().to_string())?;
-        let reply = json!({ "directory": self.name, "language": self.lang, "http": self.http });
+        // Scripts know TypeScript by the name of its SDK.
+        let typescript = self.lang == Language::Typescript;
+        let language = if typescript { Language::Javascript } else { self.lang };
+        let reply = json!({
+            "directory": self.name,
+            "language": language,
+            "typescript": typescript,
+            "http": self.http,
+        });
         global.output().print(&reply, || {
             format!(
                 "{0} is there: a workload in {1}. Next:\n  shardloom build {0}\n  shardloom deploy {0}\n\
@@ -94,7 +103,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_a_project_whose_files_are_there_once() {
-        for language in [Language::Rust, Language::Javascript, Language::Python, Language::C, Language::Go] {
+        for &language in <Language as clap::ValueEnum>::value_variants() {
             for http in [false, true] {
                 let directory = tempfile::tempdir().unwrap();
                 let project = Project { name: "greeter".into(), language, deploy: DeployOptions::default() };

@@ -9,7 +9,6 @@ const LATER = "to do something later, set a timer of @shardloom/guest/timers";
 export const setTimeout = absent("setTimeout", LATER);
 export const setInterval = absent("setInterval", LATER);
 export const setImmediate = absent("setImmediate", LATER);
-export const fetch = absent("fetch", "handlers in JavaScript send no requests");
 /** There is nothing to be cleared. */
 export const clearTimeout = () => {};
 export const clearInterval = () => {};

@@ -2,9 +2,12 @@
 
 import { getRandomBytes } from "wasi:random/random@0.3.0";
 
+import { noteAtBuild } from "../starting.js";
+
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 
 function getRandomValues(array) {
+  noteAtBuild("draws random numbers outside of functions: they are the same in every instance");
   const bytes = new Uint8Array(array.buffer, array.byteOffset, array.byteLength);
   for (let at = 0; at < bytes.length; ) {
     const some = getRandomBytes(bytes.length - at);

@@ -104,6 +104,7 @@ export class Request extends Message {
     this.method = known ? method.toUpperCase() : method;
     this.url = other?.url ?? new URL(String(input)).href;
     this.signal = init.signal ?? other?.signal;
+    this.redirect = init.redirect ?? other?.redirect ?? "follow";
   }
 
   clone() {

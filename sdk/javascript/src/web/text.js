@@ -1,6 +1,6 @@
 // `TextEncoder` and `TextDecoder`, for UTF-8.
 
-import { encode } from "../utf8.js";
+import { decode, encode } from "../utf8.js";
 
 const REPLACEMENT = 0xfffd;
 const MARK = 0xfeff;
@@ -49,8 +49,11 @@ export class TextDecoder {
     const bytes = new Uint8Array(this.#left.length + given.length);
     bytes.set(this.#left);
     bytes.set(given, this.#left.length);
-    let text = "";
-    let at = 0;
+    // Most bodies are whole and right, and are decoded at once.
+    let text = decode(bytes) ?? "";
+    let at = text === "" ? 0 : bytes.length;
+    if (text.charCodeAt(0) === MARK && !this.#hasBegun && !this.ignoreBOM) text = text.slice(1);
+    this.#hasBegun ||= at > 0;
     while (at < bytes.length) {
       const { point, length, isCut } = pointAt(bytes, at);
       if (isCut && stream) break;

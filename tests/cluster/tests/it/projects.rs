@@ -358,6 +358,26 @@ fn instances_draw_other_random_numbers_each() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_new_project_in_typescript_passes_its_checks_and_serves_its_page() {
+    check(Options::of(1), |cluster| {
+        for words in [&["new", "greeter", "--lang", "ts"][..], &["new", "site", "--lang", "ts", "--http"]] {
+            said(cluster, words)?;
+            said(cluster, &["deploy", words[1]])?;
+            for script in ["types", "test"] {
+                let mut npm = Command::new("npm");
+                let output =
+                    npm.args(["run", script]).current_dir(cluster.directory().join(words[1])).output()?;
+                ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stdout));
+            }
+        }
+        greets(cluster, "(greeted 1 times)")?;
+        let page = cluster.ask(0, "GET", "/w/site/").send()?.good()?.text();
+        ensure!(page.contains("<title>Notes</title>"), "{page}");
+        Ok(())
+    });
+}
+
 /// A virtual environment as far as a build looks at it: an interpreter, and packages.
 fn environment(at: &Path, package: &str, word: &str) -> Result<()> {
     let packages = at.join("lib/python3/site-packages");

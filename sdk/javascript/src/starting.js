@@ -1,0 +1,44 @@
+// Code outside of functions. It runs while the component is built, and what it leaves in memory is in every instance. So it has no
+// call, and no deployment. Where it reads a setting, the build has it run at the start of each instance instead.
+
+/** What the build looks for in an error: behind it stands JSON, with `readsSettings` and `notes`. */
+export const FOUND = "shardloom-found:";
+
+/** "build" or "instance" while such code runs. */
+let starting;
+let readsSettings = false;
+const notes = new Set();
+
+/** Says that such code runs from here on, in the "build" or in an "instance"; or with nothing, that it has ended. */
+export function setStarting(where) {
+  starting = where;
+}
+
+/** Whether the component is being built. */
+export function isBuilding() {
+  return starting === "build";
+}
+
+/** Refuses what only a call has. */
+export function expectCall(what) {
+  if (starting !== undefined) throw new Error(`${what} within a call alone: move this line into a function of the handler`);
+}
+
+/** Ends a build that is asked for a setting. */
+export function expectDeployment() {
+  if (starting !== "build") return;
+  readsSettings = true;
+  tellFound();
+}
+
+/** Notes that the handler's own code takes something from the build that looks as if it were the instance's. */
+export function noteAtBuild(words) {
+  if (starting !== "build") return;
+  const place = /\(([^()]+:\d+)\)/.exec(new Error().stack)?.[1];
+  if (place !== undefined && !place.includes("node_modules")) notes.add(`${place} ${words}`);
+}
+
+/** Ends a build that has something to hear, also where the handler has caught the first error. */
+export function tellFound() {
+  if (readsSettings || notes.size > 0) throw new Error(`${FOUND}${JSON.stringify({ readsSettings, notes: [...notes] })}`);
+}

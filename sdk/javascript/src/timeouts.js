@@ -1,0 +1,2 @@
+/** The milliseconds of the signals that `AbortSignal.timeout` has made. */
+export const timeouts = new WeakMap();

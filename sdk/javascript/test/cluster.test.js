@@ -1,0 +1,120 @@
+// The same handlers in tests and on a cluster: `shardloom dev` of the binary that SHARDLOOM_BIN names, or of the one on the path.
+
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { after, before, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+import { world } from "../testing/world.js";
+
+const BINARY = process.env.SHARDLOOM_BIN || "shardloom";
+const HOST = "127.0.0.1";
+const SETTINGS = { COLOUR: "blue", TONE: "calm" };
+const here = (path) => fileURLToPath(new URL(path, import.meta.url));
+const children = [];
+let home, node, other;
+
+const environment = () => ({ PATH: process.env.PATH, HOME: home, SHARDLOOM_SERVER: node });
+const run = (program, ...words) => promisify(execFile)(program, words, { env: environment() });
+
+/** Starts a program; gives its first line that is like this. */
+async function start(pattern, program, ...words) {
+  const child = spawn(program, words, { env: environment(), stdio: ["ignore", "pipe", "ignore"] });
+  children.push({ child, ended: once(child, "exit") });
+  for await (const line of createInterface({ input: child.stdout })) if (pattern.test(line)) return line;
+  throw new Error(`${program} ${words[0]} has ended`);
+}
+
+async function freePort() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
+  return port;
+}
+
+async function deploy(name, ...words) {
+  const component = join(home, `${name}.wasm`);
+  await run(process.execPath, here("../bin/componentize.js"), here(`deployed/${name}.ts`), "--out", component);
+  await run(BINARY, "deploy", component, ...words);
+}
+
+before(async () => {
+  home = await mkdtemp(join(tmpdir(), "shardloom-"));
+  const port = await freePort();
+  node = `http://127.0.0.1:${port}`;
+  await start(/serves/, BINARY, "dev", "--nodes", "1", "--shards", "4", "--http-port", String(port));
+  other = `${HOST}:${await start(/\d/, process.execPath, here("deployed/other-host.js"), HOST)}`;
+  await deploy("library", ...Object.entries(SETTINGS).flatMap((setting) => ["--config", setting.join("=")]));
+  await deploy("sender", "--key-from", "path:1", "--grant", `http:${other}`);
+});
+
+after(async () => {
+  for (const { child } of children) child.kill();
+  await Promise.all(children.map(({ ended }) => ended));
+  await rm(home, { recursive: true, force: true });
+});
+
+test("the standard library says what is so, on a cluster and in tests", async () => {
+  const expected = {
+    settings: ["calm", "blue", null, SETTINGS],
+    money: ["1.234,50\u00a0€", "1,234,567.891", "-$1.01"],
+    order: [
+      ["adam", "Ärzte", "file10", "file9", "Øre", "Strasse", "Straße", "Zoe", "李"],
+      ["adam", "file9", "file10", "Strasse", "Straße", "Zoe", "Ärzte", "Øre", "李"],
+    ],
+    dates: ["Mittwoch, 2. Juli 2031 um 00:30:00 MESZ", "7/1/2031, 10:30:00 PM", 22, "Tue Jul 01 2031 22:30:00 GMT+0000", "2031-01-01T00:00:00.000Z"],
+    clock: true,
+    absent: [
+      "undefined",
+      "undefined",
+      'the locale pl is not in this component. It has those that your files name, as in: const LOCALES = ["de-DE", "fr"]',
+      "crypto.subtle is not there: use a package in JavaScript, such as @noble/hashes",
+    ],
+  };
+  world.config = SETTINGS;
+  const { handler } = await import("./deployed/library.ts");
+  for (const [method, value] of Object.entries(expected)) {
+    const response = await fetch(`${node}/v1/call/library/key?method=${method}`, { method: "POST", body: "pl" });
+    assert.deepEqual(await response.json(), value, `${method} on the cluster`);
+    assert.deepEqual(JSON.parse(world.call(handler, "key", method, "pl").text), value, `${method} in tests`);
+  }
+});
+
+async function sent(paths, more = {}, host = other) {
+  const body = JSON.stringify({ urls: paths.map((path) => `http://${host}${path}`), ...more });
+  const response = await fetch(`${node}/w/sender/key`, { method: "POST", body });
+  return response.ok ? response.json() : `${response.status} ${await response.text()}`;
+}
+
+test("fetch reaches a granted host with method, headers and body", async () => {
+  const answers = await sent(["/echo?a=1"], { init: { method: "PUT", body: "é", headers: { authorization: "Bearer 1" } } });
+  const [answer] = answers;
+  assert.equal(answer.status, 201, answers);
+  assert.deepEqual(JSON.parse(answer.text), { method: "PUT", url: "/echo?a=1", body: "é", type: "text/plain;charset=UTF-8", length: "2", token: "Bearer 1" });
+  const [form] = await sent(["/echo"], { init: { method: "POST" }, form: { to: "ada" } });
+  const { body, type } = JSON.parse(form.text);
+  assert.equal((await new Response(body, { headers: { "content-type": type } }).formData()).get("to"), "ada");
+});
+
+test("requests are under way side by side, and follow redirects", async () => {
+  const answers = await sent(["/moved", "/large"], { init: { method: "POST", body: "a" } });
+  assert.ok(Array.isArray(answers), answers);
+  const [moved, large] = answers;
+  assert.deepEqual([moved.url, moved.redirected, JSON.parse(moved.text).method], [`http://${other}/echo?from=moved`, true, "GET"]);
+  assert.equal(large.text.length, 300_000);
+});
+
+test("a request without a whole response fails with its cause", async () => {
+  const refused = `${HOST}:${new URL(node).port}`;
+  assert.match(await sent(["/?secret"], {}, refused), new RegExp(`^502 the request to http://${refused} has failed .*--grant http:${refused},`));
+  assert.match(await sent(["/broken"]), /^502 the request to .* has failed \(HTTP-/);
+  assert.equal(await sent(["/silent"], { timeout: 200 }), "504 too late");
+});

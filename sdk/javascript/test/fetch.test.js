@@ -1,0 +1,84 @@
+// `fetch` in tests, where other hosts answer what the test says. `cluster.test.js` has it on a cluster.
+
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { beforeEach, test } from "node:test";
+
+import { serve as serveHttp } from "../src/http.js";
+import { serve } from "../src/index.js";
+import { world } from "../testing/world.js";
+import sender from "./deployed/sender.ts";
+
+const API = "https://api.example.com/a";
+
+beforeEach(() => world.reset());
+
+async function sent(url, more = {}) {
+  const { status, text } = await world.request(sender, "POST", "/key", { body: JSON.stringify({ urls: [url], ...more }) });
+  return status === 200 ? JSON.parse(text)[0] : `${status} ${text}`;
+}
+
+test("a host answers what the test says, and the test sees what was sent", async () => {
+  world.answers(API, { status: 404, json: { sold: false } });
+  assert.deepEqual(await sent(API, { init: { method: "POST", body: "tea" } }), { status: 404, url: API, redirected: false, text: '{"sold":false}' });
+  const [{ method, url, text, headers }] = world.fetched();
+  assert.deepEqual([method, url, text, new Map(headers).get("content-length")], ["POST", API, "tea", "3"]);
+});
+
+test("a request that the test has not foreseen fails it, also where the handler catches all", async () => {
+  const handler = serveHttp(() => fetch(API).then(() => "sent", () => "caught"));
+  await assert.rejects(world.request(handler, "GET", "/key"), /the test does not say what https:\/\/api.example.com\/a answers/);
+});
+
+test("a host without a grant gets nothing, and the error names the grant", async () => {
+  world.answers(API);
+  for (const grant of ["http:example.com", "http:api.example.com:80", "call:api.example.com"]) {
+    world.grants = [grant];
+    assert.match(await sent(API), /^502 .*HTTP-request-denied.*--grant http:api.example.com,/);
+  }
+  assert.deepEqual(world.fetched(), []);
+  world.grants = ["http:api.example.com:443"];
+  assert.equal((await sent(API)).status, 200);
+});
+
+test("the grants of the project count where the test names none", async () => {
+  const [before, project] = [process.cwd(), mkdtempSync(join(tmpdir(), "shardloom-"))];
+  writeFileSync(join(project, "shardloom.toml"), `[deploy]\r\n# grants = ["http:a.example"]\r\ngrants = [\r\n  # "http:a.example",\r\n  'http:B.example',\r\n]\r\n`);
+  process.chdir(project);
+  try {
+    world.answers("http://b.example");
+    assert.match(await sent("http://a.example"), /--grant http:a.example/);
+    assert.equal((await sent("http://b.example")).status, 200);
+  } finally {
+    process.chdir(before);
+    rmSync(project, { recursive: true });
+  }
+});
+
+test("a redirect keeps the body or drops it as its status says, and tells another host no token", async () => {
+  world.answers(API, { status: 307, headers: { location: "/b" } });
+  world.answers("https://api.example.com/b", { status: 302, headers: { location: "https://other.example/" } });
+  world.answers("https://other.example/");
+  await sent(API, { init: { method: "POST", body: "tea", headers: { authorization: "secret" } } });
+  const seen = world.fetched().map(({ method, text, headers }) => [method, text, new Map(headers).get("authorization")]);
+  assert.deepEqual(seen, [["POST", "tea", "secret"], ["POST", "tea", "secret"], ["GET", "", undefined]]);
+  assert.equal((await sent(API, { init: { redirect: "manual" } })).status, 307);
+  world.answers(API, { status: 302, headers: { location: API } });
+  assert.match(await sent(API), /redirected more than 20 times/);
+});
+
+test("what is no whole response is an error", async () => {
+  world.answers(API, { error: "connection-timeout" });
+  assert.match(await sent(API), /^502 .*\(connection-timeout\)/);
+  assert.equal(await sent(API, { timeout: 5 }), "504 too late");
+  world.answers(API, { body: "half", error: "HTTP-response-incomplete" });
+  assert.match(await sent(API), /^502 .*\(HTTP-response-incomplete\)/);
+  world.answers(API, { body: "packed", headers: { "content-encoding": "gzip" } });
+  assert.match(await sent(API), /does not unpack gzip/);
+});
+
+test("a shard handler is told where requests are sent", () => {
+  assert.throws(() => world.call(serve(() => void fetch(API)), "key"), /a shard handler has no fetch.*component of wasi:http/);
+});

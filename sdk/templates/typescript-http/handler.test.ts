@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import { world } from "@shardloom/guest/testing";
+
+import { handler } from "./handler.ts";
+
+beforeEach(() => world.reset());
+
+const add = (name: string, text: unknown) => world.request(handler, "POST", `/${name}`, { body: JSON.stringify({ text }) });
+const notesOf = async (name: string) => JSON.parse((await world.request(handler, "GET", `/${name}`)).text ?? "");
+
+test("notes are kept by name", async () => {
+  assert.equal((await add("ada", "Buy tea")).status, 201);
+  assert.deepEqual(await notesOf("ada"), [{ text: "Buy tea", at: world.now() }]);
+  assert.deepEqual(await notesOf("bob"), []);
+});
+
+test("a note without text is refused", async () => {
+  assert.equal((await add("ada", 7)).status, 400);
+  assert.deepEqual(await notesOf("ada"), []);
+});
+
+test("the page is at the root", async () => {
+  assert.match((await world.request(handler, "GET", "/")).text ?? "", /<title>Notes<\/title>/);
+});
