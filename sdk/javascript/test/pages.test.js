@@ -1,0 +1,70 @@
+// The TypeScript of the manual and of new projects: its types check as those of a new project do, and the manual's handlers run.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, beforeEach, test } from "node:test";
+import { fileURLToPath, pathToFileURL } from "node:url";
+
+import { world } from "../testing/world.js";
+
+const SDK = fileURLToPath(new URL("..", import.meta.url));
+const DOCS = ["handlers", "http-components", "messages", "state", "timers"].map((name) => [name, `../../docs/${name}.md`]);
+const project = mkdtempSync(join(tmpdir(), "shardloom-"));
+
+for (const [name, page] of [["front", "../../README.md"], ["sdk", "README.md"], ...DOCS]) {
+  const samples = [...readFileSync(join(SDK, page), "utf8").matchAll(/```ts\n([^]*?)```/g)];
+  assert.ok(samples.length > 0, `${page} shows no TypeScript`);
+  samples.forEach(([, source], at) => writeFileSync(join(project, `${name}-${at}.ts`), source));
+}
+const sample = async (name) => (await import(pathToFileURL(join(project, `${name}.ts`)))).handler;
+
+beforeEach(() => world.reset());
+after(() => rmSync(project, { recursive: true, force: true }));
+
+test("the types of all samples and of new projects check", () => {
+  for (const name of ["typescript", "typescript-http"]) cpSync(join(SDK, "../templates", name), join(project, name), { recursive: true });
+  cpSync(join(SDK, "../templates/typescript/tsconfig.json"), join(project, "tsconfig.json"));
+  mkdirSync(join(project, "node_modules/@shardloom"), { recursive: true });
+  symlinkSync(SDK, join(project, "node_modules/@shardloom/guest"));
+  symlinkSync(join(SDK, "node_modules/@types"), join(project, "node_modules/@types"));
+  for (const directory of [project, SDK]) {
+    const { status, stdout } = spawnSync(join(SDK, "node_modules/.bin/tsc"), ["--project", directory], { encoding: "utf8" });
+    assert.equal(status, 0, stdout);
+  }
+});
+
+test("the tests of new projects pass", () => {
+  for (const name of ["typescript", "typescript-http"]) {
+    const words = ["--import", join(SDK, "testing/register.js"), "handler.test.ts"];
+    const { status, stdout, stderr } = spawnSync(process.execPath, words, { cwd: join(SDK, "../templates", name), encoding: "utf8" });
+    assert.equal(status, 0, stdout + stderr);
+  }
+});
+
+test("the manual's counters count, and its cart lists what was added", async () => {
+  const handlers = await Promise.all(["front-0", "handlers-0"].map(sample));
+  assert.deepEqual(handlers.map((handler) => world.call(handler, "ada").text), ["1", "2"]);
+  const cart = await sample("state-0");
+  for (const item of ["tea", "cup", "tea"]) world.call(cart, "bob", "add", item);
+  assert.deepEqual(JSON.parse(world.call(cart, "bob", "list").text), [{ name: "cup", count: 1 }, { name: "tea", count: 2 }]);
+});
+
+test("the manual's payment arrives, and its nightly timer is set", async () => {
+  world.call(await sample("messages-0"), "ada", "pay", '{"to": "bob", "amount": 5}');
+  await world.deliver();
+  assert.deepEqual(world.values().map(({ key, value }) => `${key} ${Buffer.from(value)}`), ["ada -5", "bob 5"]);
+  world.call(await sample("timers-1"), "ada", "open");
+  assert.equal(new Date(world.timers("ada")[0].dueAt).toISOString(), "2030-01-01T02:00:00.000Z");
+});
+
+test("the manual's components of wasi:http keep a value, and send a mail", async () => {
+  const [values, mail] = await Promise.all(["http-components-0", "http-components-1"].map(sample));
+  await world.request(values, "PUT", "/tea", { body: "two cups" });
+  assert.equal((await world.request(values, "GET", "/tea")).text, "two cups");
+  world.answers("https://api.example.com/mail");
+  assert.equal((await world.request(mail, "POST", "/ada", { body: "Hello" })).status, 204);
+  assert.equal(world.fetched()[0].text, "Hello");
+});
