@@ -11,12 +11,13 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, python_guest};
 
 /// The guests in Rust: the members of the workspace in `guests/`.
-const RUST_GUESTS: [&str; 25] = [
+const RUST_GUESTS: [&str; 26] = [
     "bank",
     "by-busy-time",
     "by-range",
     "by-state-size",
     "by-tenant",
+    "closing",
     "counter",
     "faulty",
     "faulty-shard-function",

@@ -3,7 +3,8 @@
 //! `ok` (or none) echoes the body. `loop`, `alloc`, `recurse`, `trap`, `panic`, `big-reply`, `many-headers`,
 //! `big-headers`, `big-failure` and `log-flood` are the faults; `invalid`, `not-found`, `conflict` and `failed` refuse with the body as text;
 //! `slow` is busy for a while and then answers as it should; `alloc-and-cope` meets its memory limit and lives with it;
-//! `place`, `config`, `caller` and `log` show the imports at work.
+//! `place`, `config`, `caller` and `log` show the imports at work; `log-then-trap` logs the body as an error, as languages do with
+//! what was thrown.
 //!
 //! `write-then-trap`, `write-then-fail` and `write-then-loop` write the body to the state and end badly; `written` tells
 //! what is there. `big-key`, `big-value`, `big-batch`, `many-changes` and `quota` go over the bounds of the state, and
@@ -82,6 +83,10 @@ impl Guest for Faulty {
             "place" => reply(place()),
             "config" => reply(config()),
             "caller" => reply(caller(&request.headers)),
+            "log-then-trap" => {
+                log(Level::Error, "", &String::from_utf8_lossy(&request.body));
+                core::arch::wasm32::unreachable()
+            }
             "log" => {
                 log(Level::Info, "faulty", &text());
                 reply(String::new())

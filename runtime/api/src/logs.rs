@@ -6,6 +6,7 @@ use shardloom_control::TokenRole::Reader;
 
 use crate::endpoint::About::Named;
 use crate::endpoint::{Content, Endpoint, Verb};
+use crate::place::CallCause;
 
 /// Reads their lines, and follows them.
 pub const LOGS: Endpoint<LogQuery, (), LogNews> = Endpoint::new(
@@ -41,12 +42,16 @@ pub struct LogQuery {
 }
 
 impl LogQuery {
-    /// Whether a line is wanted: that of a workload on a shard, with its level and its text.
-    pub fn wants(&self, workload: &str, shard: u32, level: &str, message: &str) -> bool {
+    /// Whether a line is wanted.
+    pub fn wants(&self, line: &LogLine) -> bool {
+        let LogLine { workload, shard, level, message, failure, .. } = line;
+        let called = failure.iter().flat_map(|failure| [&failure.key, &failure.method]).flatten();
+        let texts = || called.clone().chain([message]);
         let matters = |least: LogLevel| LogLevel::of_name(level).is_none_or(|level| level >= least);
-        let contains = |text: &String| message.to_lowercase().contains(&text.to_lowercase());
+        let contains =
+            |wanted: &String| texts().any(|text| text.to_lowercase().contains(&wanted.to_lowercase()));
         self.workload.as_deref().is_none_or(|wanted| wanted == workload)
-            && self.shard.is_none_or(|wanted| wanted == shard)
+            && self.shard.is_none_or(|wanted| wanted == *shard)
             && self.level.is_none_or(matters)
             && self.containing.as_ref().is_none_or(contains)
     }
@@ -101,7 +106,7 @@ pub enum LogNews {
         missing: String,
     },
     /// A line.
-    Line(LogLine),
+    Line(Box<LogLine>),
 }
 
 /// A line of a guest.
@@ -118,12 +123,38 @@ pub struct LogLine {
     pub shard: u32,
     /// How much it matters.
     pub level: String,
-    /// Any text that groups lines; `stdout` and `stderr` for what was printed, `trap` for what the node says of a trap.
+    /// Any text that groups lines; `stdout` and `stderr` for what was printed, `trap`, `timeout`, `limit` and `failure` for
+    /// what the node says of a failure.
     pub context: String,
     /// The text.
     pub message: String,
     /// Lines that were dropped before it, since the guest was over its rate.
     pub dropped: u64,
+    /// What has failed, if the line tells of that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Failure>,
+}
+
+/// A call, or a try of a message or a timer, that did not end well.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Failure {
+    /// By this its caller's error names it.
+    pub id: String,
+    /// Whose call it was.
+    pub cause: CallCause,
+    /// The code of the error; `status-5xx` or `status-4xx` for a response of the component.
+    pub outcome: String,
+    /// The version that has run; none if the call has reached no component.
+    pub version: Option<u64>,
+    /// Its key. Readers are not told.
+    pub key: Option<String>,
+    /// Its method, and the path without the query for a component of wasi:http. Readers are not told.
+    pub method: Option<String>,
+    /// Which try of a message or a timer it was, from 1.
+    pub tries: Option<u32>,
+    /// Whether that is given up by it.
+    pub given_up: bool,
 }
 
 #[cfg(test)]
@@ -132,7 +163,9 @@ mod tests {
 
     #[test]
     fn a_line_is_wanted_by_all_that_is_said_of_it() {
-        let wants = |query: LogQuery| query.wants("w", 7, "warn", "Disk FULL");
+        let (workload, level, message) = ("w".into(), "warn".into(), "Disk FULL".into());
+        let line = LogLine { workload, shard: 7, level, message, ..LogLine::default() };
+        let wants = |query: LogQuery| query.wants(&line);
         let none = LogQuery::default;
         assert!(wants(none()));
         assert!(wants(LogQuery { workload: Some("w".into()), shard: Some(7), ..none() }));

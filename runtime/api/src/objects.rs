@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
 
 use crate::endpoint::About::Workload;
-use crate::endpoint::{Endpoint, Verb};
+use crate::endpoint::{Content, Endpoint, Verb};
 
 /// Lists the objects of a workload.
 pub const LIST: Endpoint<ListQuery, (), Objects> = Endpoint::new(
@@ -29,6 +29,48 @@ pub const MEND: Endpoint<(), Mend, Mended> = Endpoint::new(
     (Admin, Workload),
     "Change what one object keeps, all or nothing, as a call of it would",
 );
+/// Erases an object.
+pub const ERASE: Endpoint<(), Erase, Erased> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/erase",
+    (Admin, Workload),
+    "Erase one object: its values, its timers, the messages for it, and its kept replies",
+);
+/// Puts the rows of a backup in the place of what an object keeps.
+pub const REPLACE: Endpoint<ObjectQuery, (), Mended> = Endpoint::new(
+    Verb::Put,
+    "/v1/workloads/{name}/rows",
+    (Admin, Workload),
+    "Replace the values and timers of one object by those of a backup, all or nothing",
+)
+.takes(Content::Bytes("application/octet-stream"));
+
+/// Bytes of the rows that replace an object's at most: what a call may write, with room for their keys.
+pub const REPLACED_BYTES_MAX: usize = 20 << 20;
+
+/// Which object is meant.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ObjectQuery {
+    /// Its key.
+    pub key: String,
+}
+
+/// Which object is to be erased.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Erase {
+    /// Its key.
+    pub key: String,
+}
+
+/// An object is erased.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Erased {
+    /// Whether it had any value, timer or message.
+    pub kept_anything: bool,
+}
 
 /// Which objects are asked for.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -107,7 +149,7 @@ pub struct RowChange {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Mended {
-    /// How many rows were set or removed.
+    /// How many rows were set or removed. One that was not there does not count as removed.
     pub changes: usize,
 }
 

@@ -1,5 +1,7 @@
 //! A backup comes back: its client says what was deployed, name by name, then sends the rows of each shard, checks them, and ends it.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
@@ -45,7 +47,7 @@ pub const ROWS: Endpoint<Step, (), Shard> = Endpoint::new(
     Verb::Post,
     "/v1/admin/restore/shards/{shard}",
     (Admin, Cluster),
-    "Write rows of the backup into a shard of a cluster without workloads",
+    "Write rows of the backup into a shard",
 )
 .takes(Content::Bytes("application/octet-stream"));
 /// Ends it.
@@ -63,6 +65,12 @@ pub struct Begin {
     /// The sha256 of its manifest.
     #[schemars(with = "String")]
     pub backup: Digest,
+    /// Only these names, with what the backup knows of each. What they keep at present is deleted; all others go on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub only: BTreeMap<String, Kept>,
+    /// With `only`: refuse unless this is their last version, and they are undeployed since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undeployed_after: Option<u64>,
 }
 
 /// Which restore is meant.

@@ -31,6 +31,21 @@ pub fn saved(bytes: &[u8]) -> Result<String, NotText> {
     }
 }
 
+/// What to say beside the name of a file that cannot be parsed, if it has a character that only looks right.
+pub fn look_alike(text: &str) -> String {
+    let kind = |character| match character {
+        '\u{a0}' | '\u{202f}' => Some("a no-break space"),
+        '\u{200b}' | '\u{2060}' | MARK => Some("an invisible character"),
+        '“' | '”' | '„' | '‘' | '’' => Some("a curly quote"),
+        _ => None,
+    };
+    let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim_start().starts_with('#'));
+    let mut found = lines.filter_map(|(line, number)| Some((number, line.chars().find_map(kind)?)));
+    found.next().map_or_else(String::new, |(number, kind)| {
+        format!(" (line {number} has {kind}, as copied text may: type it again)")
+    })
+}
+
 /// The text with every control character written out but tabs.
 pub fn in_one_line(text: &str) -> Cow<'_, str> {
     without(text, |character| character == '\t')
@@ -74,6 +89,13 @@ mod tests {
         for bytes in [&b"gr\xfcn"[..], &utf_16[0][..7], b"\xff\xfe\x00\xd8"] {
             assert_eq!(saved(bytes), Err(NotText));
         }
+    }
+
+    #[test]
+    fn a_character_that_only_looks_right_is_named_with_its_line() {
+        assert_eq!(look_alike("# it’s fine\nname = 'grün'"), "");
+        assert!(look_alike("a = 1\nname\u{a0}= 'a'").contains("line 2 has a no-break space"));
+        assert!(look_alike("name = “a”").contains("line 1 has a curly quote"));
     }
 
     #[test]

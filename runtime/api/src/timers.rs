@@ -110,6 +110,9 @@ pub struct Change {
     pub name: String,
     /// What becomes of it.
     pub act: Act,
+    /// Only if it is still given up: one that was set anew is not found, nor is one dropped that has a next date.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub given_up: bool,
 }
 
 words! {

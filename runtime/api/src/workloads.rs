@@ -309,8 +309,10 @@ pub struct Version {
 pub struct Deploy {
     /// The workload.
     pub name: String,
-    /// Its new version.
+    /// Its new version; where that is unchanged, the one that runs.
     pub version: u64,
+    /// Whether the very same ran already, so that no version was made.
+    pub unchanged: bool,
     /// The digest of its component.
     pub component: String,
     /// The share of the shards that it is on, if not on all.

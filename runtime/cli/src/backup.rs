@@ -12,7 +12,7 @@ use shardloom_api::backup::{BackupQuery, DELETIONS, NAMES, RELEASE, RETAIN};
 use shardloom_api::components::DOWNLOAD;
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
-use shardloom_api::{Code, settings, weigher};
+use shardloom_api::{Code, secrets, settings, weigher};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::kept::KeptName;
 
@@ -37,7 +37,7 @@ the backup began. Shards are saved one after another, so two of them are not of 
 
 It holds the states of all workloads, those that are not deployed now included; what is deployed,
 with the versions that a rollback can go to, canaries and required labels; the settings of the
-cluster, and the weigher. It does not hold nodes and their certificates, tokens, the audit and the
+cluster, and the weigher. It does not hold nodes and their certificates, secrets, tokens, the audit and the
 events: they belong to the cluster that it was made of. The directory is readable for its owner only,
 since configurations and states may hold secrets.
 
@@ -52,24 +52,9 @@ pub struct Backup {
 impl Backup {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        let status = client.read(&STATUS)?.value;
-        ensure!(status.shard_count > 0, "the node does not say how many shards there are");
         // Before anything is written: a backup of half a restore would be none.
         names(&client)?;
-        let directory = BackupDir::create(&self.directory)?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        let mut manifest = Manifest::begin(status.cluster_id, status.shard_count, now);
-        let this = BackupQuery { backup: getrandom::u64().ok() };
-        let saved = states(&client, &directory, status.shard_count, &this);
-        // If this fails, as with older nodes, messages are let go of a quarter of an hour later.
-        let _ = client.ask(&RELEASE, "", &this, &(), QUICK);
-        let (shards, names) = saved?;
-        manifest.shards = shards;
-        manifest.keep(names);
-        (manifest.weigher, manifest.built_in_weigher) = weigher(&client)?;
-        manifest.settings = settings(&client)?;
-        save_components(&client, &directory, &mut manifest)?;
-        directory.finish(&manifest)?;
+        let manifest = make(&client, &BackupDir::create(&self.directory)?, BTreeMap::new())?;
         let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
         let reply = json!({
             "directory": self.directory,
@@ -90,6 +75,53 @@ impl Backup {
             )
         })
     }
+}
+
+/// Makes a backup. `known` stands in it for what the cluster knows of these names.
+///
+/// # Errors
+/// The directory holds no backup then.
+pub(super) fn make(
+    client: &Client,
+    directory: &BackupDir,
+    known: BTreeMap<String, KeptName>,
+) -> anyhow::Result<Manifest> {
+    let status = client.read(&STATUS)?.value;
+    ensure!(status.shard_count > 0, "the node does not say how many shards there are");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let mut manifest = Manifest::begin(status.cluster_id, status.shard_count, now);
+    let this = BackupQuery { backup: getrandom::u64().ok() };
+    let saved = states(client, directory, status.shard_count, &this);
+    // If this fails, as with older nodes, messages are let go of a quarter of an hour later.
+    let _ = client.ask(&RELEASE, "", &this, &(), QUICK);
+    let (shards, mut names) = saved?;
+    names.extend(known);
+    manifest.shards = shards;
+    manifest.secrets = secrets_of(client, names.keys())?;
+    manifest.keep(names);
+    (manifest.weigher, manifest.built_in_weigher) = weigher(client)?;
+    manifest.settings = settings(client)?;
+    save_components(client, directory, &mut manifest)?;
+    directory.finish(&manifest)?;
+    Ok(manifest)
+}
+
+/// The names of the secrets of workloads; none where the nodes are too old to have any.
+fn secrets_of<'a>(
+    client: &Client,
+    workloads: impl Iterator<Item = &'a String>,
+) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
+    let mut all = BTreeMap::new();
+    for workload in workloads {
+        let found = match client.read_of(&secrets::LIST, workload) {
+            Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => break,
+            found => found?.value,
+        };
+        if !found.is_empty() {
+            all.insert(workload.clone(), found.into_iter().map(|secret| secret.name).collect());
+        }
+    }
+    Ok(all)
 }
 
 /// Saves all shards, and what the cluster knows of names then. Where somebody deletes state meanwhile, it

@@ -62,6 +62,11 @@ impl BackupDir {
         Ok(BackupDir(path.to_owned()))
     }
 
+    /// One that was created, if its backup was not finished: it can be written again.
+    pub(super) fn unfinished(path: &Path) -> Option<BackupDir> {
+        (!path.join(MANIFEST).exists()).then(|| BackupDir(path.to_owned()))
+    }
+
     /// Opens a backup, and reads what is to be in it; names the backup by the digest of that.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! A plain HTTP client of the nodes: several servers, one token, errors that say what to do.
 
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -9,11 +10,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shardloom_api::Endpoint;
-use shardloom_transport::pem::{missing, tidied};
 use ureq::http::{HeaderMap, Method, Request, Response};
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig};
 use ureq::{AsSendBody, Body, RequestExt, SendBody};
 
+use super::agents::Agents;
 pub use super::client_error::ClientError;
 use super::client_error::{NONE_RUNS, hint_of, may_go_elsewhere, not_sent, parse, refusal};
 use super::holdup;
@@ -23,8 +23,6 @@ use super::plain_http::{self, PlainHttp};
 use super::waiting::Wait;
 use crate::credentials::Credentials;
 
-/// How long to wait for a connection before the next server is tried.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// The status of who wants a token.
 const UNAUTHENTICATED: u16 = 401;
 /// The most bytes of a reply: a list of 65,536 shards is about 12 MB.
@@ -79,7 +77,7 @@ pub struct Client {
     others: Vec<String>,
     token: Option<String>,
     plain_http: PlainHttp,
-    agent: ureq::Agent,
+    agents: Agents,
 }
 
 impl Client {
@@ -92,18 +90,26 @@ impl Client {
         token: Option<String>,
         trust: Option<&Path>,
     ) -> Result<Self, ClientError> {
-        let mut config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .timeout_connect(Some(CONNECT_MAX))
-            .user_agent(concat!("shardloom/", env!("CARGO_PKG_VERSION")));
-        if let Some(path) = trust {
-            config = config.tls_config(trusting(path)?);
-        }
-        let agent = config.build().new_agent();
-        let servers: Vec<String> =
-            servers.iter().map(|server| plain_http::with_scheme(&agent, server)).collect();
+        let agents = Agents::new(trust)?;
+        let servers = servers.iter().map(|server| plain_http::with_scheme(&agents, server)).collect();
+        Client::of(agents, servers, token)
+    }
+
+    /// A client of the node that listens at an address of this machine, with or without a certificate.
+    ///
+    /// # Errors
+    /// As [`Client::open`].
+    pub fn of_own(
+        address: SocketAddr,
+        token: Option<String>,
+        trust: Option<&Path>,
+    ) -> Result<Self, ClientError> {
+        let mut agents = Agents::new(trust)?;
+        let server = agents.own_node(address);
+        Client::of(agents, vec![server], token)
+    }
+
+    fn of(agents: Agents, servers: Vec<String>, token: Option<String>) -> Result<Self, ClientError> {
         let (token, others) = match token {
             Some(token) => (Some(token), Vec::new()),
             None => match Credentials::of_user() {
@@ -115,7 +121,7 @@ impl Client {
             },
         };
         let named = servers.len();
-        Ok(Self { servers, named, others, token, plain_http: PlainHttp::Told, agent })
+        Ok(Self { servers, named, others, token, plain_http: PlainHttp::Told, agents })
     }
 
     /// Sends the token over plain HTTP without a word about it, where the user has said so.
@@ -314,11 +320,11 @@ impl Client {
     /// Tells what holds up a request, where it takes long.
     fn asked(&self, outgoing: &Outgoing<'_>) -> Asked {
         let server = Arc::new(Mutex::new(String::new()));
-        let (agent, asked) = (self.agent.clone(), Arc::clone(&server));
+        let (agents, asked) = (self.agents.clone(), Arc::clone(&server));
         let token = self.token.clone().filter(|_| outgoing.authorized == Authorized::Always);
         let wait = Wait::begin(move |look_max| {
             let server = asked.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            holdup::of(&agent, token.as_deref(), &server, look_max)
+            holdup::of(agents.to(&server), token.as_deref(), &server, look_max)
         });
         Asked { server, _wait: wait }
     }
@@ -355,20 +361,21 @@ impl Client {
             request = request.header("authorization", format!("Bearer {token}"));
         }
         if outgoing.body.is_empty() {
-            self.carry(request.body(()), outgoing)
+            self.carry(server, request.body(()), outgoing)
         } else {
             let mut shown = Shown { left: outgoing.body, bar: outgoing.progress.as_ref() };
             let request = request.header("content-length", outgoing.body.len());
-            self.carry(request.body(SendBody::from_reader(&mut shown)), outgoing)
+            self.carry(server, request.body(SendBody::from_reader(&mut shown)), outgoing)
         }
     }
 
     fn carry<S: AsSendBody>(
         &self,
+        server: &str,
         request: Result<Request<S>, ureq::http::Error>,
         outgoing: &Outgoing<'_>,
     ) -> Result<Response<Body>, ureq::Error> {
-        let request = request.map_err(ureq::Error::Http)?.with_agent(&self.agent);
+        let request = request.map_err(ureq::Error::Http)?.with_agent(self.agents.to(server));
         request.configure().timeout_global(outgoing.deadline).timeout_per_read(outgoing.silence).run()
     }
 }
@@ -414,23 +421,6 @@ fn pour(server: &str, reply: Response<Body>, into: &mut impl Write) -> Result<()
             count => into.write_all(&piece[..count]).map_err(ClientError::Kept)?,
         }
     }
-}
-
-/// Trust in the certificates of one PEM file, and in no others.
-fn trusting(path: &Path) -> Result<TlsConfig, ClientError> {
-    let failed = |reason: String| ClientError::Trust { path: path.display().to_string(), reason };
-    let pem = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-    let certificates: Vec<Certificate<'static>> = ureq::tls::parse_pem(&tidied(&pem))
-        .filter_map(|item| match item {
-            Ok(PemItem::Certificate(certificate)) => Some(Ok(certificate)),
-            Ok(_) => None,
-            Err(_) => Some(Err(failed("a certificate in it is damaged: copy it again, whole".into()))),
-        })
-        .collect::<Result<_, _>>()?;
-    if certificates.is_empty() {
-        return Err(failed(missing(&pem, "certificate")));
-    }
-    Ok(TlsConfig::builder().root_certs(RootCerts::new_with_certs(&certificates)).build())
 }
 
 /// A body that moves a progress bar as it is read.

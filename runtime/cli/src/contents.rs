@@ -48,9 +48,37 @@ impl Contents {
     /// # Errors
     /// It cannot be read.
     pub(super) fn of(client: &Client, shard: u32) -> anyhow::Result<Contents> {
-        let (_, contents) = tried(&format!("shard {shard}"), || read(client, shard, &mut io::sink()))?;
-        Ok(contents)
+        Contents::of_some(client, shard, |_| true)
     }
+
+    /// The same of some workloads.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub(super) fn of_some(
+        client: &Client,
+        shard: u32,
+        is_meant: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<Contents> {
+        tried(&format!("shard {shard}"), || {
+            let mut contents = Contents::default();
+            let take = |row: StateRow| if is_meant(row.split_key()?.0) { contents.add(&row) } else { Ok(()) };
+            read_rows(client, shard, &mut io::sink(), take)?;
+            Ok(contents)
+        })
+    }
+}
+
+/// Reads the rows of a shard of a cluster. Where that breaks off, they come again from the first.
+///
+/// # Errors
+/// As `take`, or it cannot be read.
+pub(super) fn each_row(
+    client: &Client,
+    shard: u32,
+    mut take: impl FnMut(StateRow) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    tried(&format!("shard {shard}"), || read_rows(client, shard, &mut io::sink(), &mut take).map(drop))
 }
 
 /// Reads the state of a shard of a cluster, and writes it down as it comes.
@@ -62,27 +90,44 @@ pub(super) fn read(
     shard: u32,
     into: &mut impl Write,
 ) -> anyhow::Result<(ShardFileHeader, Contents)> {
-    let mut checked = Checked { into, reader: ShardReader::default(), contents: Contents::default() };
-    client.download(&SHARD.target(&shard.to_string(), &()), PART_SILENCE_MAX, &mut checked)?;
+    let mut contents = Contents::default();
+    let header = read_rows(client, shard, into, |row| contents.add(&row))?;
+    Ok((header, contents))
+}
+
+fn read_rows(
+    client: &Client,
+    shard: u32,
+    into: &mut impl Write,
+    take: impl FnMut(StateRow) -> anyhow::Result<()>,
+) -> anyhow::Result<ShardFileHeader> {
+    let mut checked = Checked { into, reader: ShardReader::default(), take, refused: None };
+    let read = client.download(&SHARD.target(&shard.to_string(), &()), PART_SILENCE_MAX, &mut checked);
+    checked.refused.map_or(Ok(()), Err)?;
+    read?;
     // A body that ends too early is as good as an answer that did not come.
     let lost =
         |error: anyhow::Error| ClientError::Lost { server: "the node".into(), reason: error.to_string() };
     let (header, _) = checked.reader.finish().map_err(lost)?;
     ensure!(header.shard.0 == shard, "asked for shard {shard}, the node sent {}", header.shard);
-    Ok((header, checked.contents))
+    Ok(header)
 }
 
 /// A shard's state that is read as it is written down.
-struct Checked<'a, W> {
+struct Checked<'a, W, T> {
     into: &'a mut W,
     reader: ShardReader,
-    contents: Contents,
+    take: T,
+    /// Why it was not read on.
+    refused: Option<anyhow::Error>,
 }
 
-impl<W: Write> Write for Checked<'_, W> {
+impl<W: Write, T: FnMut(StateRow) -> anyhow::Result<()>> Write for Checked<'_, W, T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let contents = &mut self.contents;
-        self.reader.feed(bytes, |row| contents.add(&row)).map_err(io::Error::other)?;
+        if let Err(error) = self.reader.feed(bytes, &mut self.take) {
+            self.refused = Some(error);
+            return Err(io::ErrorKind::InvalidData.into());
+        }
         self.into.write_all(bytes)?;
         Ok(bytes.len())
     }

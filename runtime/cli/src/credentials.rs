@@ -9,7 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use shardloom_api::text::saved;
+use shardloom_api::text::{look_alike, saved};
 
 /// The most bytes read from the file: more is not ours.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -201,7 +201,7 @@ impl Credentials {
         }
         let text = fs::read(&self.path).map_err(|error| self.failed(error))?;
         let text = saved(&text).map_err(|error| damaged(error.to_string()))?;
-        toml::from_str(&text).map_err(|error| damaged(error.message().to_owned()))
+        toml::from_str(&text).map_err(|error| damaged(format!("{}{}", error.message(), look_alike(&text))))
     }
 
     /// Reads, changes and replaces the file in one step, one process at a time.

@@ -178,6 +178,9 @@ pub(super) fn told(deployed: &Deployed) -> String {
     let Deployed { name, version, canary, confirmed_by, .. } = deployed;
     let confirmed = format!("confirmed by {} node(s)", confirmed_by.len());
     match canary {
+        _ if deployed.unchanged => {
+            format!("{name} version {version} is deployed already, {confirmed}: nothing is changed")
+        }
         None => format!("{name} version {version} is deployed, {confirmed}"),
         Some(share) => format!(
             "{name} version {version} is a canary on {share} of the shards, {confirmed}; `shardloom workloads {name}` shows how it fares, \

@@ -28,7 +28,8 @@ pub(super) fn by_rollback(changed: &VersionChange) -> Option<String> {
 
 fn told(deployed: &Deploy) -> Option<String> {
     let Deploy { name, version, .. } = deployed;
-    let (against, differences) = (deployed.against?, deployed.differences.as_ref()?);
+    let (against, differences) =
+        (deployed.against.filter(|_| !deployed.unchanged)?, deployed.differences.as_ref()?);
     if differences.is_empty() {
         return Some(format!("version {version} is the same as version {against}, component and settings"));
     }

@@ -10,6 +10,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod again;
+pub mod agents;
 mod audit;
 mod backup;
 mod backup_dir;
@@ -27,6 +28,7 @@ mod deploy;
 pub mod descriptors;
 mod differences;
 mod endpoints;
+mod erase;
 mod events;
 mod holdup;
 mod inspect;
@@ -51,8 +53,12 @@ mod question;
 mod rebalance;
 pub mod repair;
 mod restore;
+mod restore_object;
+mod restore_partial;
 mod restore_rest;
+mod restore_steps;
 mod rollback;
+mod row_pattern;
 pub mod screen;
 mod secrets;
 mod send;
@@ -66,6 +72,8 @@ mod step_down;
 mod table;
 mod timeout;
 mod timers;
+mod to_objects;
+mod to_objects_plan;
 pub mod token;
 mod undeploy;
 mod waiting;
@@ -77,6 +85,7 @@ mod without_node;
 mod workloads;
 mod world;
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -88,6 +97,8 @@ use plain_http::PlainHttp;
 
 /// Where a node listens that was started without flags.
 const SERVER_DEFAULT: &str = "http://127.0.0.1:7080";
+/// The same as an address.
+const ADDRESS_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7080);
 
 /// What every command understands.
 #[derive(Args)]
@@ -145,7 +156,23 @@ impl Global {
     /// A client with this token; without one, with that of the user's credentials.
     fn client_by(&self, token: Option<String>) -> Result<Client, ClientError> {
         let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::Told };
-        Ok(Client::open(&self.server, token, self.ca_cert.as_deref())?.plain_http(plain_http))
+        Ok(self.client_at(ADDRESS_DEFAULT, token)?.plain_http(plain_http))
+    }
+
+    /// A client of the servers that were named; where none were, of the node at this address of this machine.
+    fn client_at(&self, own: SocketAddr, token: Option<String>) -> Result<Client, ClientError> {
+        match self.server == [SERVER_DEFAULT] {
+            true => Client::of_own(own, token, self.ca_cert.as_deref()),
+            false => Client::open(&self.server, token, self.ca_cert.as_deref()),
+        }
+    }
+
+    /// The same for what everybody may ask.
+    ///
+    /// # Errors
+    /// Credentials or certificates cannot be read.
+    pub fn client_of_own(&self, own: SocketAddr) -> Result<Client, ClientError> {
+        self.client_at(own, None)
     }
 
     /// A client for calls: with the token in this file, or with that of [`Global::client`].
@@ -193,6 +220,8 @@ pub enum Command {
     Workloads(workloads::Workloads),
     Objects(objects::Objects),
     State(state::State),
+    Erase(erase::Erase),
+    ToObjects(to_objects::ToObjects),
     Timers(timers::Timers),
     Messages(messages::Messages),
     Pause(timers::Pause),
@@ -240,6 +269,8 @@ impl Command {
             Command::Workloads(workloads) => workloads.run(global),
             Command::Objects(objects) => objects.run(global),
             Command::State(state) => state.run(global),
+            Command::Erase(erase) => erase.run(global),
+            Command::ToObjects(to_objects) => to_objects.run(global),
             Command::Timers(timers) => timers.run(global),
             Command::Messages(messages) => messages.run(global),
             Command::Pause(pause) => pause.run(global),

@@ -1,14 +1,15 @@
 //! `shardloom logs`: what guests say, on all nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write};
 use std::sync::mpsc;
 use std::thread;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
 use shardloom_api::calendar::utc;
-use shardloom_api::logs::{LOGS, LogLevel, LogNews, LogQuery};
+use shardloom_api::logs::{Failure, LOGS, LogLevel, LogLine, LogNews, LogQuery};
 use shardloom_api::nodes::ADDRESSES;
 use shardloom_api::text::in_one_line;
 
@@ -18,12 +19,17 @@ use super::{Global, output, which_node};
 
 /// Lines on their way from the nodes to the terminal.
 const LINES_MAX: usize = 1_024;
+/// How long lines that are followed wait for earlier ones of other nodes.
+const GATHERED_FOR: Duration = Duration::from_millis(200);
+/// Lines of guests that are remembered, so that a failure does not repeat them: a few exceptions.
+const RECENT_MAX: usize = 128;
 
-/// Show what guests log and print, on all nodes.
+/// Show what guests log and print, and which calls, messages and timers have failed, on all nodes.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom logs
   shardloom logs words --follow
+  shardloom logs words --level error
   shardloom logs words --level warn --containing timeout
   shardloom logs words --tail 20 --json")]
 pub struct Logs {
@@ -90,7 +96,7 @@ impl Logs {
         }
         let json = global.output().is_json();
         let mut out = io::stdout().lock();
-        let (mut failed, asked) = (0, nodes.len());
+        let (mut failed, asked, mut recent) = (0, nodes.len(), Recent::default());
         thread::scope(|scope| -> anyhow::Result<()> {
             let (sender, news) = mpsc::sync_channel(LINES_MAX);
             for (node, id) in &nodes {
@@ -105,13 +111,15 @@ impl Logs {
                 });
             }
             drop(sender);
-            for news in news {
-                match news {
-                    News::Line(line) if json => writeln!(out, "{line}")?,
-                    News::Line(line) => writeln!(out, "{}", painted(&shown(&line), tone))?,
-                    News::Failed(words) => {
-                        failed += 1;
-                        output::say(format!("shardloom: {words}"));
+            while let Some(together) = in_order(&news, self.follow.then_some(GATHERED_FOR)) {
+                for news in together {
+                    match news {
+                        News::Line(line) if json => writeln!(out, "{line}")?,
+                        News::Line(line) => writeln!(out, "{}", painted(&shown(&line, &mut recent), tone))?,
+                        News::Failed(words) => {
+                            failed += 1;
+                            output::say(format!("shardloom: {words}"));
+                        }
                     }
                 }
             }
@@ -122,6 +130,21 @@ impl Logs {
         }
         Ok(())
     }
+}
+
+/// What the nodes tell next, in the order of time: all of it, or what comes within so long. None at the end.
+fn in_order(news: &mpsc::Receiver<News>, within: Option<Duration>) -> Option<Vec<News>> {
+    let mut together = vec![news.recv().ok()?];
+    let end = within.map(|within| Instant::now() + within);
+    together.extend(std::iter::from_fn(|| match end {
+        Some(end) => news.recv_timeout(end.checked_duration_since(Instant::now())?).ok(),
+        None => news.recv().ok(),
+    }));
+    together.sort_by_cached_key(|news| match news {
+        News::Line(line) => serde_json::from_str(line).map_or(0, |line: LogLine| line.at_ms),
+        News::Failed(_) => 0,
+    });
+    Some(together)
 }
 
 /// Whose lines are not there, and why.
@@ -143,9 +166,34 @@ pub(super) fn nodes(client: &Client) -> anyhow::Result<BTreeMap<String, String>>
     Ok(offered.map(|one| (format!("{scheme}://{}", one.address), one.node)).collect())
 }
 
-fn shown(line: &str) -> String {
+/// What guests have said on the screen since their shard's last failure.
+#[derive(Default)]
+struct Recent(VecDeque<(String, u32, String)>);
+
+impl Recent {
+    /// Takes from a failure what its guest's own lines have just shown.
+    fn without_repeats(&mut self, mut line: Box<LogLine>) -> Box<LogLine> {
+        if line.failure.is_none() {
+            self.0.extend(
+                line.message.lines().map(|text| (line.workload.clone(), line.shard, text.to_owned())),
+            );
+            self.0.drain(..self.0.len().saturating_sub(RECENT_MAX));
+            return line;
+        }
+        let (said, others): (VecDeque<_>, _) = self
+            .0
+            .drain(..)
+            .partition(|(workload, shard, _)| (workload, *shard) == (&line.workload, line.shard));
+        self.0 = others;
+        let is_new = |text: &&str| !said.iter().any(|(_, _, said)| said == text);
+        line.message = line.message.lines().filter(is_new).collect::<Vec<_>>().join("\n");
+        line
+    }
+}
+
+fn shown(line: &str, recent: &mut Recent) -> String {
     let line = match serde_json::from_str(line) {
-        Ok(LogNews::Line(line)) => line,
+        Ok(LogNews::Line(line)) => recent.without_repeats(line),
         Ok(LogNews::Missed { node, missed }) => {
             return format!("({missed} lines of node {node} were missed: they came too fast)");
         }
@@ -160,6 +208,8 @@ fn shown(line: &str) -> String {
     };
     let context =
         if line.context.is_empty() { String::new() } else { format!("{}: ", in_one_line(&line.context)) };
+    let (first, rest) = line.message.split_once('\n').unwrap_or((&line.message, ""));
+    let about = line.failure.as_ref().map(about).unwrap_or_default();
     format!(
         "{} {} {}/{} {:5} {context}{}{dropped}",
         utc(line.at_ms),
@@ -167,8 +217,21 @@ fn shown(line: &str) -> String {
         line.workload,
         line.shard,
         line.level,
-        in_lines(&line.message)
+        in_lines(&format!("{first}{about}\n{rest}"))
     )
+}
+
+/// What has failed, as far as the reader is told.
+fn about(failure: &Failure) -> String {
+    let known = [
+        failure.key.as_ref().map(|key| format!("key {key:?}")),
+        failure.method.as_ref().map(|method| format!("method {method:?}")),
+        failure.version.map(|version| format!("version {version}")),
+        failure.tries.map(|tries| format!("try {tries}")),
+        failure.given_up.then(|| "given up".to_owned()),
+    ];
+    let known: Vec<String> = known.into_iter().flatten().collect();
+    if known.is_empty() { String::new() } else { format!(" [{}]", known.join(", ")) }
 }
 
 /// Text of several lines, as exceptions have it. Those after the first are indented, so that nobody takes them for lines of the log.
@@ -205,7 +268,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_failure_has_the_exception_unless_that_stands_above_it() {
+        let thrown = r#"{"workload":"w","shard":7,"message":"Error: a\n  at b"}"#;
+        let failed =
+            r#"{"workload":"w","shard":7,"message":"call 1: trapped\nError: a\n  at b","failure":{}}"#;
+        let mut recent = Recent::default();
+        let has_it = [thrown, failed, failed].map(|line| shown(line, &mut recent).contains("at b"));
+        assert_eq!(has_it, [true, false, true]);
+    }
+
+    #[test]
     fn a_line_reads_as_people_read_logs() {
+        let shown = |line: &str| shown(line, &mut Recent::default());
         let line = r#"{"at_ms":3723004,"node":"ab","workload":"w","shard":7,"level":"warn","context":"stdout","message":"m","dropped":2}"#;
         assert_eq!(shown(line), "1970-01-01T01:02:03.004Z ab w/7 warn  stdout: m (2 dropped before)");
         assert_eq!(in_one_line("a\x1b[31m\nb\tü"), "a\\u{1b}[31m\\nb\tü");

@@ -8,6 +8,7 @@
 //! undeployed          names that were deployed before: the newest version, and what placed their keys
 //! objects_left        the same of those that kept a state for each key
 //! settings            those of the whole cluster that were others than by default, as people write them
+//! secrets             the names of the secrets that each workload had, and never their values
 //! weigher             the component that weighed shards; or `built_in_weigher`, by its name
 //! components, shards  the files, each with its length and its sha256
 //! ```
@@ -51,6 +52,9 @@ pub(super) struct Manifest {
     /// Settings of the whole cluster, by their names.
     #[serde(default)]
     pub(super) settings: BTreeMap<String, String>,
+    /// The names of the secrets of workloads.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) secrets: BTreeMap<String, Vec<String>>,
     /// The weigher, if a component was plugged in.
     pub(super) weigher: Option<Digest>,
     /// The weigher, if a built-in one was chosen.
@@ -148,6 +152,7 @@ impl Manifest {
             undeployed: BTreeMap::new(),
             objects_left: BTreeMap::new(),
             settings: BTreeMap::new(),
+            secrets: BTreeMap::new(),
             weigher: None,
             built_in_weigher: None,
             components: Vec::new(),

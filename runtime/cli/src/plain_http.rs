@@ -1,9 +1,9 @@
 //! Whether a node is asked by https or by plain HTTP, and what is said where a token goes over the net in the clear.
 
-use std::net::IpAddr;
 use std::sync::Once;
 use std::time::Duration;
 
+use super::agents::{Agents, is_here};
 use super::bars;
 use super::waiting::Wait;
 
@@ -39,34 +39,23 @@ fn goes_in_the_clear(server: &str) -> bool {
 }
 
 /// The server with a scheme: where none is given, https for a node beyond this machine that has a certificate, whether it is trusted or not.
-pub(super) fn with_scheme(agent: &ureq::Agent, server: &str) -> String {
+pub(super) fn with_scheme(agents: &Agents, server: &str) -> String {
     let server = server.trim().trim_end_matches('/');
-    if server.contains("://") || is_here(server) || !has_certificate(agent, server) {
+    if server.contains("://") || is_here(server) || !has_certificate(agents, server) {
         return crate::credentials::normalised(server);
     }
     format!("https://{server}")
 }
 
-fn has_certificate(agent: &ureq::Agent, server: &str) -> bool {
+fn has_certificate(agents: &Agents, server: &str) -> bool {
     let _wait = Wait::of(format!("{server}, which is asked whether it speaks https"));
-    let look = agent.get(format!("https://{server}/healthz"));
+    let server = format!("https://{server}");
+    let look = agents.to(&server).get(format!("{server}/healthz"));
     match look.config().timeout_global(Some(LOOK_MAX)).build().call() {
         Ok(_) => true,
         // Of a node with plain HTTP, the same library says that what comes is no message of TLS.
         Err(error) => error.to_string().contains("certificate"),
     }
-}
-
-/// Whether a server is on this machine, by its name.
-fn is_here(server: &str) -> bool {
-    let authority = server.split_once("://").map_or(server, |(_, rest)| rest);
-    let authority = authority.split('/').next().unwrap_or_default();
-    let host = match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => authority,
-    };
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use shardloom_api::text::saved;
+use shardloom_api::text::{look_alike, saved};
 use shardloom_api::workloads::Manifest;
 use shardloom_protocol::admission::{Callers, HostName, KeyLimit};
 use shardloom_protocol::digest::Digest;
@@ -189,7 +189,8 @@ impl Project {
             Err(error) => return Err(error).context(path.display().to_string()),
         };
         let text = saved(&text).with_context(|| path.display().to_string())?;
-        let project: Project = toml::from_str(&text).with_context(|| path.display().to_string())?;
+        let project: Project =
+            toml::from_str(&text).with_context(|| format!("{}{}", path.display(), look_alike(&text)))?;
         check_name(&project.name).with_context(|| path.display().to_string())?;
         Ok(project)
     }

@@ -1,4 +1,4 @@
-//! `shardloom restore`: a backup into a cluster that keeps nothing.
+//! `shardloom restore`: a backup into a cluster that keeps nothing, or a part of it beside what goes on.
 //!
 //! What is said to be restored was read back and compared, row by row.
 
@@ -8,39 +8,38 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use shardloom_api::Code;
 use shardloom_api::backup::{Kept, NAMES};
-use shardloom_api::components::UploadQuery;
-use shardloom_api::restore::{self, Begin, ROWS, Restores, Shard, Step, Which};
+use shardloom_api::restore::{self, Begin, Restores, Which};
 use shardloom_api::status::STATUS;
-use shardloom_protocol::digest::Digest;
+use shardloom_api::{Code, calendar};
 use shardloom_protocol::kept::KeptName;
-use shardloom_protocol::shard_file::encode_rows;
+use shardloom_protocol::workload::StateScope;
 
-use super::backup_dir::BackupDir;
-use super::client::{Client, ClientError, Outgoing, SLOW};
+use super::client::{Client, ClientError, SLOW};
 use super::contents::Contents;
-use super::deploy::send;
-use super::manifest::{Manifest, ShardEntry};
+use super::question::{self, Reader};
 use super::restore_rest::{Rest, restore_rest};
+use super::restore_steps::{Checked, end, send_rows};
 use super::shard_work::{each_shard, tried};
-use super::{Global, progress};
+use super::{Global, progress, restore_object, restore_partial};
 
-/// Bytes of rows that are sent at once: below what a node takes as one body.
-const SENT_BYTES: usize = 768 << 10;
-
-/// Restore a backup into a cluster that has the same number of shards and keeps nothing.
+/// Restore a backup into a cluster that keeps nothing; or one workload or object of it, while all else goes on.
 #[derive(Args)]
 #[command(
     after_help = "Everything is checked before anything is written, and every row is read back before it is
 said to be restored. Then all workloads run at once, with their versions, canaries and labels; until
 then nothing can be deployed. A restore that was interrupted can be run again: it goes on.
 
-Nothing is overwritten: restore into a new cluster, and copy from there what is missing in another one.
-Settings that somebody has changed in the new cluster stay as they are.
+A whole backup overwrites nothing. It needs a cluster with the same number of shards; settings that
+somebody has changed there stay as they are.
+
+--workload replaces what that workload keeps and runs, and --key what one of its objects keeps.
+What they have taken since the backup is lost: make another backup first.
 
 Examples:
   shardloom restore ./backup-monday
+  shardloom restore ./backup-monday --workload carts
+  shardloom restore ./backup-monday --workload carts --key customer-7
   shardloom restore ./backup-monday --no-deploy
   shardloom restore --give-up"
 )]
@@ -48,23 +47,28 @@ pub struct Restore {
     /// The directory of the backup.
     #[arg(required_unless_present = "give_up")]
     directory: Option<PathBuf>,
-    /// Bring back what workloads keep, and deploy none: where components do not run, or nodes lack labels.
+    /// Only this workload, in the place of what it keeps at present; may be repeated.
+    #[arg(long, value_name = "NAME")]
+    workload: Vec<String>,
+    /// Only the values and timers of this object of that workload.
+    #[arg(long, requires = "workload")]
+    key: Option<String>,
+    /// Replace without a question; without a terminal none is asked.
+    #[arg(long, short)]
+    yes: bool,
+    /// Bring back what workloads keep, and deploy none: where components do not run, or nodes lack labels. With
+    /// --workload, the version that is deployed stays.
     #[arg(long)]
     no_deploy: bool,
     /// Take back what an interrupted restore has brought, so that the cluster is free again.
-    #[arg(long, conflicts_with_all = ["directory", "no_deploy"])]
+    #[arg(long, conflicts_with_all = ["directory", "no_deploy", "workload"])]
     give_up: bool,
 }
 
 /// A backup, and the cluster that it goes to.
 struct Restoring<'a> {
     client: &'a Client,
-    directory: BackupDir,
-    manifest: Manifest,
-    /// The digest of its manifest.
-    backup: Digest,
-    /// What each shard is to hold.
-    wanted: Vec<Contents>,
+    backup: &'a Checked,
     /// What is to be known of each name.
     names: BTreeMap<String, KeptName>,
 }
@@ -72,13 +76,92 @@ struct Restoring<'a> {
 impl Restore {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        let Some(path) = self.directory else { return give_up(&client, global) };
-        let (directory, manifest, backup) = BackupDir::open(&path)?;
-        let wanted = check_files(&directory, &manifest)?;
-        let names = names(&manifest, &wanted, self.no_deploy);
-        let restoring = Restoring { client: &client, directory, manifest, backup, wanted, names };
+        let Some(path) = &self.directory else { return give_up(&client, global) };
+        let backup = Checked::open(path)?;
+        let mut names = backup.names();
+        if self.no_deploy {
+            for kept in names.values_mut() {
+                if let KeptName::Deployed(workload) = kept {
+                    *kept = workload.undeployed();
+                }
+            }
+        }
+        if let Some(unknown) = self.workload.iter().find(|name| !names.contains_key(*name)) {
+            let known: Vec<&str> = names.keys().map(String::as_str).collect();
+            bail!("the backup has no workload {unknown:?}, but: {}", known.join(", "));
+        }
+        match (&self.workload[..], &self.key) {
+            ([], _) => self.whole(Restoring { client: &client, backup: &backup, names }, global),
+            ([workload], Some(key)) => self.object(&client, &backup, (workload, key), global),
+            (_, Some(_)) => bail!("--key is of one workload: give --workload once"),
+            (wanted, None) => {
+                names.retain(|name, _| wanted.contains(name));
+                self.partial(Restoring { client: &client, backup: &backup, names }, global)
+            }
+        }
+    }
+
+    fn object(
+        &self,
+        client: &Client,
+        backup: &Checked,
+        (workload, key): (&str, &str),
+        global: &Global,
+    ) -> anyhow::Result<()> {
+        let scope = backup.names().remove(workload).map(|kept| match kept {
+            KeptName::Deployed(workload) => workload.undeployed().scope_left(),
+            kept => kept.scope_left(),
+        });
+        ensure!(
+            scope == Some(StateScope::Object),
+            "{workload} has kept its state by shard: the backup has no objects of it"
+        );
+        let rows = restore_object::find(backup, workload, key)?;
+        self.ask(&format!("The values and timers of {key:?} in {workload}"), backup)?;
+        restore_object::replace(client, (workload, key), &rows)?;
+        let reply =
+            json!({ "directory": self.directory, "workload": workload, "key": key, "rows": rows.len() });
+        global
+            .output()
+            .print(&reply, || format!("{key} of {workload} is restored, with {} row(s)", rows.len()))
+    }
+
+    fn partial(
+        &self,
+        Restoring { client, backup, names }: Restoring<'_>,
+        global: &Global,
+    ) -> anyhow::Result<()> {
+        let listed = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
+        let versions = if self.no_deploy { "" } else { ", and the versions," };
+        self.ask(&format!("The state{versions} of {listed}"), backup)?;
+        let rows = restore_partial::restore(client, backup, &names)?;
+        let left = backup.left(client, &names);
+        let reply = json!({
+            "directory": self.directory,
+            "from_cluster_id": backup.manifest.cluster,
+            "names": Vec::from_iter(names.keys()),
+            "rows": rows,
+            "paused": left.paused,
+            "missing_secrets": left.missing_secrets,
+        });
+        global.output().print(&reply, || format!("{listed}: {rows} row(s) are restored{}", left.told()))
+    }
+
+    /// Asks before something is replaced.
+    fn ask(&self, what: &str, backup: &Checked) -> anyhow::Result<()> {
+        if Reader::of(self.yes) == Reader::Nobody {
+            return Ok(());
+        }
+        let then = calendar::utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
+        question::go_on(&format!(
+            "{what} are replaced by those of {then}. What has come since is lost, also messages that wait, unless `shardloom backup` has saved it."
+        ))
+    }
+
+    fn whole(&self, restoring: Restoring<'_>, global: &Global) -> anyhow::Result<()> {
         let (restored, rest) = restoring.run()?;
-        let manifest = &restoring.manifest;
+        let (path, manifest) = (&self.directory, &restoring.backup.manifest);
+        let left = restoring.backup.left(restoring.client, &restoring.names);
         let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
         let workloads = if self.no_deploy { 0 } else { manifest.workloads.len() };
         let reply = json!({
@@ -90,6 +173,8 @@ impl Restore {
             "workloads": workloads,
             "settings": rest.set,
             "left_as_they_are": rest.left,
+            "paused": left.paused,
+            "missing_secrets": left.missing_secrets,
         });
         global.output().print(&reply, || {
             let shards = manifest.shard_count;
@@ -101,7 +186,7 @@ impl Restore {
             for left in &rest.left {
                 told.push_str(&format!("\n{left}"));
             }
-            told
+            told + &left.told()
         })?;
         match rest.weigher_failed {
             Some(error) => Err(error.context("everything is restored, but the weigher gives no weights")),
@@ -118,26 +203,6 @@ fn give_up(client: &Client, global: &Global) -> anyhow::Result<()> {
     })
 }
 
-/// Checks that the files are whole; says what each shard is to hold.
-fn check_files(directory: &BackupDir, manifest: &Manifest) -> anyhow::Result<Vec<Contents>> {
-    let total = manifest.shards.len() + manifest.components.len();
-    let bar = progress::count("files checked", total as u64);
-    for component in &manifest.components {
-        directory.check(component)?;
-        bar.inc(1);
-    }
-    let mut wanted = Vec::with_capacity(manifest.shards.len());
-    for shard in &manifest.shards {
-        directory.check(&shard.file)?;
-        let mut contents = Contents::default();
-        directory.rows(shard, |row| contents.add(&row))?;
-        wanted.push(contents);
-        bar.inc(1);
-    }
-    bar.finish_and_clear();
-    Ok(wanted)
-}
-
 /// Checks that the cluster keeps nothing: what it keeps, a restore that is given up would take with it.
 fn check_room(found: &[Contents]) -> anyhow::Result<()> {
     let Some(shard) = found.iter().position(|found| found.rows > 0) else { return Ok(()) };
@@ -149,28 +214,10 @@ fn check_room(found: &[Contents]) -> anyhow::Result<()> {
     )
 }
 
-/// What is to be known of each name that has rows, or was deployed.
-fn names(manifest: &Manifest, wanted: &[Contents], no_deploy: bool) -> BTreeMap<String, KeptName> {
-    // The first version did not keep names that were not deployed: of those there are rows alone.
-    let rows = wanted.iter().flat_map(|contents| &contents.names).map(|name| (name.clone(), KeptName::Rows));
-    let known = manifest.names().into_iter().map(|(name, kept)| match kept {
-        KeptName::Deployed(workload) if no_deploy => (name, workload.undeployed()),
-        kept => (name, kept),
-    });
-    rows.chain(known).collect()
-}
-
 impl Restoring<'_> {
     /// Restores the backup; says how many shards had to be written, and what became of the rest.
     fn run(&self) -> anyhow::Result<(u32, Rest)> {
-        let status = self.client.read(&STATUS)?.value;
-        let shards = self.manifest.shard_count;
-        ensure!(
-            status.shard_count == shards,
-            "the backup has {shards} shards, the cluster {}: make a cluster with `shardloom node --bootstrap \
-             --shards {shards}`",
-            status.shard_count
-        );
+        self.backup.fits(self.client.read(&STATUS)?.value.shard_count)?;
         let before = self.news()?;
         match self.restore(before.under_way.is_some()) {
             // Somebody has run the same command, and was faster.
@@ -197,7 +244,8 @@ impl Restoring<'_> {
         if !goes_on && self.news()?.under_way.is_none() {
             check_room(&found)?;
         }
-        self.upload_components()?;
+        let needed = self.names.values().flat_map(KeptName::components).chain(self.backup.manifest.weigher);
+        self.backup.upload(self.client, &needed.collect(), |_| true)?;
         let restore = self.begin()?;
         if let Err(error) = self.note_names(restore) {
             if !goes_on {
@@ -207,15 +255,14 @@ impl Restoring<'_> {
             return Err(error);
         }
         let restored = self.bring_rows(restore, &found)?;
-        let rest = restore_rest(self.client, &self.manifest)?;
-        let end = || Ok(self.client.ask(&restore::END, "", &Which { restore }, &(), SLOW)?);
-        tried("the end of the restore", end)?;
+        let rest = restore_rest(self.client, &self.backup.manifest)?;
+        end(self.client, restore)?;
         Ok((restored, rest))
     }
 
     /// Begins, or goes on; says by which number the restore goes.
     fn begin(&self) -> anyhow::Result<u64> {
-        let wanted = Begin { backup: self.backup };
+        let wanted = Begin { backup: self.backup.digest, only: BTreeMap::new(), undeployed_after: None };
         Ok(self.client.ask(&restore::BEGIN, "", &(), &wanted, SLOW)?.value.restore)
     }
 
@@ -233,19 +280,19 @@ impl Restoring<'_> {
     /// Whether this backup is restored by another restore than that one.
     fn has_ended_since(&self, before: Option<restore::Restore>) -> bool {
         let ended = self.news().ok().and_then(|news| news.ended);
-        ended.is_some_and(|ended| ended.backup == self.backup.to_string() && Some(ended) != before)
+        ended.is_some_and(|ended| ended.backup == self.backup.digest.to_string() && Some(ended) != before)
     }
 
     /// Whether this backup is being restored.
     fn is_under_way(&self) -> anyhow::Result<bool> {
         let under_way = self.news()?.under_way;
-        Ok(under_way.is_some_and(|restore| restore.backup == self.backup.to_string()))
+        Ok(under_way.is_some_and(|restore| restore.backup == self.backup.digest.to_string()))
     }
 
     /// What each shard of the cluster holds now.
     fn compare(&self) -> anyhow::Result<Vec<Contents>> {
-        let bar = progress::count("shards compared", u64::from(self.manifest.shard_count));
-        let found = each_shard(0..self.manifest.shard_count, |shard| {
+        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
+        let found = each_shard(0..self.backup.manifest.shard_count, |shard| {
             let found = Contents::of(self.client, shard)?;
             bar.inc(1);
             Ok(found)
@@ -266,7 +313,7 @@ impl Restoring<'_> {
         let refused = |name: &str, but: &str| {
             format!(
                 "workload {name} is deployed in this cluster, {but}, and nothing is overwritten: restore into \
-                 a new cluster, and copy from there what is missing here"
+                 a new cluster. One workload alone is restored with --workload NAME, which replaces what it keeps at present"
             )
         };
         if let Some((name, _)) = deployed.find(|(name, kept)| self.names.get(*name) != Some(*kept)) {
@@ -275,8 +322,8 @@ impl Restoring<'_> {
         let known =
             |(name, kept): (&String, &KeptName)| *kept == KeptName::Rows || found.get(name) == Some(kept);
         ensure!(self.names.iter().all(known), refused(first, "while others of the backup are not"));
-        let bar = progress::count("shards compared", u64::from(self.manifest.shard_count));
-        let compared = each_shard((0..).zip(&self.wanted), |(shard, wanted)| {
+        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
+        let compared = each_shard((0..).zip(&self.backup.contents), |(shard, wanted)| {
             let same = Contents::of(self.client, shard)? == *wanted;
             ensure!(same, refused(first, "its state is another than that of the backup"));
             bar.inc(1);
@@ -301,12 +348,14 @@ impl Restoring<'_> {
 
     /// Writes the rows of all shards that lack some, and reads them back; says how many those were.
     fn bring_rows(&self, restore: u64, found: &[Contents]) -> anyhow::Result<u32> {
-        let bar = progress::count("shards restored", u64::from(self.manifest.shard_count));
-        let shards = self.manifest.shards.iter().zip(&self.wanted).zip(found);
+        let bar = progress::count("shards restored", u64::from(self.backup.manifest.shard_count));
+        let shards = self.backup.manifest.shards.iter().zip(&self.backup.contents).zip(found);
         let restored = each_shard(shards, |((entry, wanted), found)| {
             let differs = wanted != found;
             if differs {
-                self.restore_shard(restore, entry)?;
+                send_rows(self.client, (restore, entry.shard), |take| {
+                    self.backup.directory.rows(entry, take)
+                })?;
                 ensure!(
                     Contents::of(self.client, entry.shard)? == *wanted,
                     "shard {} does not hold what the backup has: something else has written to it. Take back \
@@ -319,51 +368,5 @@ impl Restoring<'_> {
         });
         bar.finish_and_clear();
         Ok(restored?.into_iter().sum())
-    }
-
-    fn restore_shard(&self, restore: u64, entry: &ShardEntry) -> anyhow::Result<()> {
-        let (shard, step) = (entry.shard.to_string(), Step { restore: Some(restore), ..Step::default() });
-        let send = |rows: &mut Vec<_>| {
-            let body = encode_rows(&*rows)?;
-            rows.clear();
-            tried(&format!("shard {}", entry.shard), || {
-                let outgoing = Outgoing::of(&ROWS, &shard, &step).body(&body).deadline(SLOW);
-                let outgoing = outgoing.header("content-type", ROWS.takes.media_type());
-                Ok(self.client.answer::<Shard>(outgoing)?)
-            })
-        };
-        let (mut waiting, mut bytes) = (Vec::new(), 0);
-        self.directory.rows(entry, |row| {
-            bytes += row.key.len() + row.value.len();
-            waiting.push(row);
-            if bytes >= SENT_BYTES {
-                bytes = 0;
-                send(&mut waiting)?;
-            }
-            Ok(())
-        })?;
-        if !waiting.is_empty() {
-            send(&mut waiting)?;
-        }
-        Ok(())
-    }
-
-    /// Uploads the components. One that is not to run, such as the shard function of a name that is not deployed,
-    /// may be refused.
-    fn upload_components(&self) -> anyhow::Result<()> {
-        let needed: BTreeSet<Digest> = self.names.values().flat_map(KeptName::components).collect();
-        let needed =
-            |component: &Digest| needed.contains(component) || self.manifest.weigher == Some(*component);
-        for component in &self.manifest.components {
-            let mut bytes = Vec::new();
-            std::io::Read::read_to_end(&mut self.directory.read(&component.file)?, &mut bytes)?;
-            // Whoever deployed it has decided about its imports.
-            let query = UploadQuery { allow_missing_imports: true };
-            match send(self.client, &component.sha256, &bytes, &query) {
-                Err(ClientError::Refused { .. }) if !needed(&component.sha256) => {}
-                sent => sent.with_context(|| component.file.clone())?,
-            }
-        }
-        Ok(())
     }
 }

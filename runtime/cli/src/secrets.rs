@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use shardloom_api::secrets::{CHANGE, Change, LIST, Secret};
+use shardloom_api::text::saved;
 
 use super::Global;
 use super::client::SLOW;
@@ -108,8 +109,8 @@ fn value(file: Option<&Path>, name: &str) -> anyhow::Result<String> {
             io::stdin().lock().take(VALUE_BYTES_MAX).read_to_end(&mut bytes)?;
         }
     }
-    let text = String::from_utf8(bytes)
-        .context("the value is no text: write it in base64, and have the guest read that")?;
+    let text =
+        saved(&bytes).context("the value is no text: write it in base64, and have the guest read that")?;
     let value = without_end(&text);
     ensure!(!value.is_empty(), "no value was given: type it, pass --file, or give it on standard input");
     Ok(value.to_owned())

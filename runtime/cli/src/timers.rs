@@ -1,17 +1,21 @@
 //! `shardloom timers`, `pause` and `resume`: the calls that a workload makes to itself later.
 
+use anyhow::ensure;
 use clap::{ArgGroup, Args};
-use shardloom_api::calendar;
+use serde_json::json;
 use shardloom_api::timers::{Act, CHANGE, Change, LIST, ListQuery, PAUSE, RESUME, Timer};
+use shardloom_api::{Code, calendar};
 
 use super::Global;
-use super::client::SLOW;
+use super::client::{Client, ClientError, SLOW};
+use super::question::{self, Reader};
 use super::table::{Align, Table};
 
 /// List the timers of a workload, or have one run now, or remove it.
 #[derive(Args)]
 #[command(
     group = ArgGroup::new("change").args(["run", "drop"]),
+    group = ArgGroup::new("all").args(["run_all", "drop_all"]).conflicts_with_all(["change", "after", "limit"]),
     after_help = "A timer whose run has failed ten times, or was refused, is set aside, and fires no more until --run has it run again.
 WAITS FOR is one of: person (--run, --drop or `resume`), date, room (on the disk), time (the voters' clocks), turn (its key is busy).
 
@@ -21,6 +25,7 @@ Examples:
   shardloom timers rooms --given-up
   shardloom timers rooms room-7 --run release
   shardloom timers rooms room-7 --drop release
+  shardloom timers rooms --run-all
 
 A change is made between two calls of the key, and is in `shardloom audit`."
 )]
@@ -44,6 +49,15 @@ pub struct Timers {
     /// Remove the key's timer of this name.
     #[arg(long, value_name = "NAME", requires = "key")]
     drop: Option<String>,
+    /// Have all of which runs were given up run now; with a key, those of it.
+    #[arg(long)]
+    run_all: bool,
+    /// Remove all that are set aside; with a key, those of it. Repeated timers have a next date, and stay.
+    #[arg(long)]
+    drop_all: bool,
+    /// Do not ask before they are removed.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// Have the timers of a workload, and the messages for it, stand still; its calls go on.
@@ -70,13 +84,16 @@ pub struct Resume {
 
 impl Timers {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if self.run_all || self.drop_all {
+            return self.change_all(global);
+        }
         let change = match (&self.run, &self.drop) {
             (Some(name), _) => Some((name, Act::Run, "runs now")),
             (_, Some(name)) => Some((name, Act::Drop, "is removed")),
             (None, None) => None,
         };
         if let (Some((name, act, done)), Some(key)) = (change, &self.key) {
-            let change = Change { key: key.clone(), name: name.clone(), act };
+            let change = Change { key: key.clone(), name: name.clone(), act, given_up: false };
             let changed = global.client()?.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
             return global.output().print(&changed.json, || format!("{name} of {key} {done}\n"));
         }
@@ -108,6 +125,44 @@ impl Timers {
             }
             text
         })
+    }
+
+    fn change_all(&self, global: &Global) -> anyhow::Result<()> {
+        let (act, done) = if self.run_all { (Act::Run, "run now") } else { (Act::Drop, "are removed") };
+        let (client, workload) = (global.client()?, &self.workload);
+        let mut all = self.all_given_up(&client)?;
+        all.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
+        if self.drop_all && !all.is_empty() && Reader::of(self.yes) == Reader::Person {
+            question::go_on(&format!("{} timer(s) of {workload} will never run.", all.len()))?;
+        }
+        let mut changed = 0;
+        for Timer { key, name, .. } in all {
+            match client.ask(&CHANGE, workload, &(), &Change { key, name, act, given_up: true }, SLOW) {
+                Err(ClientError::Refused { problem, .. }) if problem.is(Code::NotFound) => {}
+                asked => changed += asked.map(|_| 1)?,
+            }
+        }
+        global.output().print(&json!({ "changed": changed }), || {
+            format!("{changed} timer(s) of {workload} that were given up {done}\n")
+        })
+    }
+
+    fn all_given_up(&self, client: &Client) -> anyhow::Result<Vec<Timer>> {
+        let mut all: Vec<Timer> = Vec::new();
+        loop {
+            let (after_key, after_name) =
+                all.last().map(|last| (last.key.clone(), last.name.clone())).unzip();
+            let query =
+                ListQuery { key: self.key.clone(), given_up: true, after_key, after_name, limit: None };
+            let page = client.ask(&LIST, &self.workload, &query, &(), SLOW)?.value;
+            let unknown = page.unknown_shards;
+            ensure!(unknown == 0, "{unknown} shard(s) are not served now, so nothing was changed: try again");
+            let is_last = !page.more || page.timers.is_empty();
+            all.extend(page.timers);
+            if is_last {
+                return Ok(all);
+            }
+        }
     }
 }
 

@@ -21,7 +21,7 @@ const SHARDS_SHOWN: usize = 8;
 #[command(
     after_help = "Calls, errors and latencies of one workload are counted by all nodes since the last deploy, canary, promote or rollback of it.
 A call is timed from the moment that its shard turns to it until its answer may leave. Errors are traps, limits, timeouts, what the guest calls
-failed, and HTTP answers from 500 on.
+failed, HTTP answers from 500 on, and tries of messages and timers that did not end well.
 
 Examples:
   shardloom workloads
@@ -93,6 +93,7 @@ fn one(details: WorkloadDetails) -> String {
         ("CONFIG", Align::Left),
     ]);
     let ms = |ms: Option<f64>| ms.map(|ms| format!("{ms:.1} ms")).unwrap_or_default();
+    let has_errors = versions.iter().any(|version| version.errors > 0);
     for version in versions {
         let runs = version.shards > 0;
         let count = |count: u64| if runs { count.to_string() } else { String::new() };
@@ -131,6 +132,14 @@ fn one(details: WorkloadDetails) -> String {
     let flags = flags(&workload.spec);
     if !flags.is_empty() {
         text.push_str(&format!("it is deployed with {}\n", flags.join(" ")));
+    }
+    if workload.paused {
+        text.push_str(&format!(
+            "its timers, and the messages for it, stand still until `shardloom resume {name}`\n"
+        ));
+    }
+    if has_errors {
+        text.push_str(&format!("`shardloom logs {name} --level error` says what has failed, and why\n"));
     }
     text.push_str(&format!("calls are counted since {}", counted_since.shown()));
     if !not_counted_on.is_empty() {

@@ -75,7 +75,7 @@ pub enum ClusterError {
     /// The logs are gone, and nobody else can say what they held.
     #[error(
         "the write-ahead log of this node is gone or damaged, and {why}. If the directory wal/ was moved, or put aside as wal.damaged-N, and is whole, \
-         put it back; otherwise what only this node knew is lost: make a new cluster"
+         put it back; otherwise what only this node knew is lost: keep this directory, and restore a backup into a new cluster"
     )]
     LogsLost {
         /// Why the cluster cannot make up for it.
@@ -90,7 +90,7 @@ pub enum ClusterError {
     #[error(
         "other nodes look for node {node} of cluster {cluster} at {address}, and this data directory is new: to make another cluster here would \
          answer that one's callers wrongly. Start the node on its own data directory; if that is gone, leave out --bootstrap and join with a \
-         token of `shardloom token create`. For a new cluster all the same: take other ports, or remove the node from that cluster first"
+         token of `shardloom token create`. For a new cluster all the same, take other ports"
     )]
     Expected {
         /// The address.

@@ -30,7 +30,7 @@ impl ControlState {
 impl Workload {
     /// What a backup keeps of it: where the control log of this cluster stood at a change says nothing
     /// elsewhere.
-    fn to_keep(&self, require_labels: Labels) -> KeptWorkload {
+    pub(crate) fn to_keep(&self, require_labels: Labels) -> KeptWorkload {
         let version = |kept: Arc<WorkloadVersion>| KeptVersion {
             version: kept.version,
             before: kept.before,

@@ -34,7 +34,8 @@ pub enum Refused {
     },
     /// Removing the node would orphan data.
     #[error(
-        "node {node} still holds {shards} shards: drain it first (`shardloom node drain {node}`), or use --force"
+        "node {node} still holds {shards} shards: drain it first (`shardloom node drain {node}`). --force is for a \
+         node whose disk is gone for good: what no other node has is lost by it"
     )]
     HoldsData {
         /// Its identity.

@@ -34,6 +34,15 @@ pub enum RestoreChange {
         /// The restore.
         restore: u64,
     },
+    /// Begins, or goes on, for some names alone. What they keep is deleted; all others go on. Of level 9.
+    BeginPartial {
+        /// The backup.
+        backup: Digest,
+        /// What it knows of them.
+        names: BTreeMap<String, KeptName>,
+        /// Only if this is their last version, and they are undeployed since.
+        undeployed_after: Option<u64>,
+    },
 }
 
 /// A restore that is under way.
@@ -52,8 +61,20 @@ pub struct Restore {
 pub struct Restores {
     /// The one that is under way.
     pub under_way: Option<Restore>,
-    /// The last one that has ended, and its backup: who has lost the answer can ask.
+    /// The last one of a whole cluster that has ended, and its backup: who has lost the answer can ask.
     pub ended: Option<(u64, Digest)>,
+    /// Those of some names alone. A section of snapshots.
+    #[serde(skip)]
+    pub partial: PartialRestores,
+}
+
+/// The restores of some names beside others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartialRestores {
+    /// The last one that each name has had, and its backup.
+    pub of_names: BTreeMap<String, (u64, Digest)>,
+    /// The last one that has ended; 0 if none has.
+    pub ended: u64,
 }
 
 /// Why a restore does not go on, or a deploy has to wait for one.
@@ -61,8 +82,8 @@ pub struct Restores {
 pub enum RestoreRefused {
     /// Its calls may have changed what would come back.
     #[error(
-        "workload {name} is deployed in this cluster, and a restore overwrites nothing: restore into a new one, \
-         and copy from there what is missing here"
+        "workload {name} is deployed in this cluster, and the restore of a whole backup overwrites nothing: \
+         restore into a new one, or one workload with --workload"
     )]
     Deployed {
         /// The workload.
@@ -71,7 +92,7 @@ pub enum RestoreRefused {
     /// One at a time.
     #[error(
         "another backup is being restored into this cluster, or its restore was interrupted: run that one \
-         again, or take back what it has brought with `shardloom restore --give-up`"
+         again. `shardloom restore --give-up` deletes what it has brought, and does not bring back what that has replaced"
     )]
     Another,
     /// It has ended, or was given up.
@@ -80,7 +101,7 @@ pub enum RestoreRefused {
     /// A deploy has to wait.
     #[error(
         "a backup is being restored into this cluster: deploy when that has ended. If it was interrupted, \
-         run `shardloom restore` again, or take back what it has brought with `shardloom restore --give-up`"
+         run `shardloom restore` again with the same words"
     )]
     UnderWay,
     /// Its state is not whole yet, and would not be once the restore ends.
@@ -98,15 +119,59 @@ pub enum RestoreRefused {
         /// The name.
         name: String,
     },
+    /// It may have taken calls that the backup lacks.
+    #[error(
+        "{name} was deployed again meanwhile, and may keep more than the backup has. Nothing was replaced: begin anew, with another directory"
+    )]
+    DeployedSince {
+        /// The name.
+        name: String,
+    },
+    /// What runs would not find the state.
+    #[error(
+        "{name} is deployed with another shard function, --key-from or --state-scope than its state in the backup has. Nothing was \
+         changed: restore it with its versions, or undeploy it first"
+    )]
+    Elsewhere {
+        /// The name.
+        name: String,
+    },
 }
 
 impl Restores {
-    /// Whether workloads may be deployed.
+    /// Whether the one that is under way is of some names alone.
+    pub fn is_partial(&self) -> bool {
+        self.under_way.as_ref().is_some_and(|restore| {
+            let first = restore.names.keys().next().and_then(|name| self.partial.of_names.get(name));
+            first.is_some_and(|(number, _)| *number == restore.number)
+        })
+    }
+
+    /// Whether a name has to wait for the end of a restore: it is neither called nor changed, and no message
+    /// goes to it or from it.
+    pub fn holds(&self, name: &str) -> bool {
+        self.under_way.as_ref().is_some_and(|restore| restore.names.contains_key(name) || !self.is_partial())
+    }
+
+    /// Whether what runs under a name may change.
     ///
     /// # Errors
-    /// A restore is under way.
-    pub fn may_deploy(&self) -> Result<(), RestoreRefused> {
-        if self.under_way.is_some() { Err(RestoreRefused::UnderWay) } else { Ok(()) }
+    /// A restore [holds](Restores::holds) it.
+    pub fn may_deploy(&self, name: &str) -> Result<(), RestoreRefused> {
+        if self.holds(name) { Err(RestoreRefused::UnderWay) } else { Ok(()) }
+    }
+
+    /// The last restore that the state of a name has come by, and its backup.
+    pub fn last_of(&self, name: &str) -> Option<(u64, Digest)> {
+        self.ended
+            .into_iter()
+            .chain(self.partial.of_names.get(name).copied())
+            .max_by_key(|(number, _)| *number)
+    }
+
+    /// The last restore of either kind that has ended; 0 if none has.
+    pub fn last_ended(&self) -> u64 {
+        self.ended.map_or(0, |(number, _)| number).max(self.partial.ended)
     }
 
     /// Whether what the name keeps may be deleted.

@@ -24,7 +24,7 @@ impl ControlState {
         replaces: u64,
         labels: Labels,
     ) -> Result<Outcome, Refused> {
-        self.level_4.restores.may_deploy()?;
+        self.level_4.restores.may_deploy(name)?;
         // What is given up needs no asking: there may be nobody left who has it.
         if !labels.is_empty() {
             self.later.exclusions.check(name, &labels, &self.members)?;

@@ -1,5 +1,6 @@
 //! Nodes on the local net: each says by multicast DNS where it is, and hears the others.
 
+use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 
 use mdns_sd::{Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
@@ -23,9 +24,8 @@ impl Lan {
     /// Says that a node of this group is on this machine, and listens for others.
     pub(crate) fn join(port: u16, group: &str) -> Result<Lan, mdns_sd::Error> {
         let daemon = ServiceDaemon::new()?;
-        // Two processes of one machine are two instances.
-        let name = format!("{}-{port}", std::process::id());
-        let name = format!("{name}-{group}");
+        // Drawn by chance: in containers and on clones, processes have the same ids and ports.
+        let name = format!("{:016x}-{group}", RandomState::new().hash_one(port));
         let host = format!("shardloom-{name}.local.");
         let group_record = [(GROUP, group)];
         let service =

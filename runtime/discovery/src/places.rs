@@ -14,6 +14,8 @@ use crate::place::Place;
 
 /// How long one place may take to be looked up; it is looked up again.
 const LOOKUP_MAX: Duration = Duration::from_secs(3);
+/// How often a node that has its cluster reads what is said on the local net.
+const HEARD_EVERY: Duration = Duration::from_millis(500);
 
 /// Looks for addresses, again and again: nodes come and go.
 pub struct Places {
@@ -54,6 +56,14 @@ impl Places {
             }
         }
         found
+    }
+
+    /// Stays to be found on the local net, until this is dropped. What others say there has to be read, or this node falls silent.
+    pub async fn stay(&self) {
+        while let Some(lan) = &self.lan {
+            lan.heard();
+            tokio::time::sleep(HEARD_EVERY).await;
+        }
     }
 
     async fn look_at(&self, place: &Place) -> Result<Vec<SocketAddr>, String> {

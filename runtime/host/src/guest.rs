@@ -76,6 +76,7 @@ impl Guest {
     pub(crate) fn open(&mut self, key: &str, transaction: Transaction) {
         self.stage.open(transaction);
         self.buckets.start();
+        self.log.begin_call();
         self.key.clear();
         self.key.push_str(key);
         if let Some(wasi) = &mut self.wasi {

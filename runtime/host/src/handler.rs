@@ -26,7 +26,7 @@ use crate::guest::{Guest, Place};
 use crate::http::{HttpExports, HttpPre};
 use crate::imports::link;
 use crate::limits::Limits;
-use crate::logs::{InstanceLog, SharedLog};
+use crate::logs::{InstanceLog, LastWords, SharedLog};
 use crate::missing;
 use crate::outgoing::Outgoing;
 use crate::recipients::Recipients;
@@ -321,6 +321,11 @@ impl HandlerInstance {
         let guest = self.store.data_mut();
         guest.place = place;
         guest.log.turn_to(log);
+    }
+
+    /// Where its last words are read, also once it is given away or gone.
+    pub fn last_words(&self) -> LastWords {
+        LastWords(self.store.data().log.clone())
     }
 
     /// Bytes of linear memory that the instance has now.

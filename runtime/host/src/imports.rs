@@ -3,7 +3,7 @@
 use wasmtime::component::{HasSelf, Linker};
 
 use crate::bindings::shard_handler::shardloom::shard::{
-    calendar, expiry, messages, shard_info, store, timers,
+    calendar, erasure, expiry, messages, shard_info, store, timers,
 };
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
@@ -31,6 +31,7 @@ pub(crate) fn link<'a>(
     timers::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     calendar::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     expiry::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    erasure::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     messages::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

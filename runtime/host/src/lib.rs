@@ -18,7 +18,8 @@
 //!   and [`outgoing`]; over `guest`, `imports`, `bounds`, `memory`, `run_time`, `slots`, `ticker`, `turns`,
 //!   `background`, [`logs`], `bindings`;
 //! - a call's state, whose rules are those of [`shardloom_objects`]: `stage`, and the imports that translate:
-//!   `plain_store`, `buckets`, `keyvalue`, `own_timers` with `clock`, `own_messages` with `recipients`, `own_expiry`;
+//!   `plain_store`, `buckets`, `keyvalue`, `own_timers` with `clock`, `own_messages` with `recipients`, `own_expiry`,
+//!   `own_erasure`;
 //! - plug-ins: [`shard_function`], [`weigher`], over `pure`.
 
 pub mod call;
@@ -56,6 +57,7 @@ mod loader;
 mod memory;
 mod missing;
 mod outline;
+mod own_erasure;
 mod own_expiry;
 mod own_messages;
 mod own_timers;
@@ -82,7 +84,7 @@ pub use guest::Place;
 pub use handler::{HandlerInstance, InstantiateError, PreparedHandler, Setting};
 pub use host::{AdmitError, Admitted, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
-pub use logs::{GuestLine, LogLevel, LogSink, SharedLog};
+pub use logs::{GuestLine, LastWords, LogLevel, LogSink, SharedLog};
 pub use memory::{bound_memory, memory_is_short};
 pub use options::{CompileBounds, Compiler, HostOptions};
 pub use outgoing::{AHEAD_BYTES_MAX, Outgoing, OutgoingBody, OutgoingError, Patience, Sent};
@@ -98,5 +100,6 @@ pub use streams::{BodyError, Broken, IncomingBody, Part, Streams};
 pub use turns::computing_max;
 pub use weigher::{ShardLoad, Weigher, WeigherError};
 pub use world::{
-    World, has_calendar, has_values_expire, missing, outgoing_http, sends_messages, sets_timers,
+    World, erases_objects, has_calendar, has_values_expire, missing, outgoing_http, sends_messages,
+    sets_timers,
 };

@@ -1,10 +1,16 @@
 //! What guests log: lines with a level, limited in length and rate.
 
+use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use crate::limits::Limits;
+
+/// Bytes of [`LastWords`] that are kept: an exception with some dozen frames.
+const LAST_WORDS_BYTES_MAX: usize = 8 << 10;
+/// The context of what a guest prints to standard error.
+pub(crate) const STDERR: &str = "stderr";
 
 /// How much a guest's line matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,19 +76,65 @@ impl SharedLog {
 
 /// The log that an instance writes to: that of the shard for which it runs at the time. Clones are the same.
 #[derive(Debug, Clone)]
-pub(crate) struct InstanceLog(Arc<Mutex<SharedLog>>);
+pub(crate) struct InstanceLog(Arc<Mutex<OfInstance>>);
+
+#[derive(Debug)]
+struct OfInstance {
+    log: SharedLog,
+    last_words: VecDeque<String>,
+    last_words_bytes: usize,
+}
+
+/// The last errors that an instance has logged or printed in its last call, over the rate or not: where languages say what they
+/// have thrown.
+#[derive(Debug)]
+pub struct LastWords(pub(crate) InstanceLog);
+
+impl LastWords {
+    /// Them, a line each.
+    pub fn text(&self) -> String {
+        self.0.lock().last_words.make_contiguous().join("\n")
+    }
+}
 
 impl InstanceLog {
     pub(crate) fn new(log: SharedLog) -> InstanceLog {
-        InstanceLog(Arc::new(Mutex::new(log)))
+        InstanceLog(Arc::new(Mutex::new(OfInstance {
+            log,
+            last_words: VecDeque::new(),
+            last_words_bytes: 0,
+        })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, OfInstance> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets the last words of the call before.
+    pub(crate) fn begin_call(&self) {
+        let mut own = self.lock();
+        own.last_words.clear();
+        own.last_words_bytes = 0;
     }
 
     pub(crate) fn turn_to(&self, log: SharedLog) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = log;
+        self.lock().log = log;
     }
 
     pub(crate) fn write(&self, now: Instant, level: LogLevel, context: &str, message: &str) {
-        let log = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut own = self.lock();
+        if level >= LogLevel::Error || context == STDERR {
+            let line = cut(message, LAST_WORDS_BYTES_MAX - 1);
+            own.last_words_bytes += line.len() + 1;
+            own.last_words.push_back(line.to_owned());
+            while own.last_words_bytes > LAST_WORDS_BYTES_MAX
+                && let Some(oldest) = own.last_words.pop_front()
+            {
+                own.last_words_bytes -= oldest.len() + 1;
+            }
+        }
+        let log = own.log.clone();
+        drop(own);
         log.write(now, level, context, message);
     }
 }

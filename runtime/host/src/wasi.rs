@@ -21,7 +21,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView};
 
 use crate::clock::Clock;
 use crate::limits::Limits;
-use crate::logs::{InstanceLog, LogLevel};
+use crate::logs::{InstanceLog, LogLevel, STDERR};
 use crate::outgoing::Hooks;
 
 /// Random bytes that a guest gets at once: programs that make test data ask for a MiB, and the host holds them until the guest has them.
@@ -61,7 +61,7 @@ impl Wasi {
         let ctx = WasiCtx::builder()
             .envs(&variables.collect::<Vec<_>>())
             .stdout(Lines::new("stdout", log, limits))
-            .stderr(Lines::new("stderr", log, limits))
+            .stderr(Lines::new(STDERR, log, limits))
             .wall_clock(clock)
             .max_random_size(RANDOM_BYTES_MAX)
             .allow_tcp(false)

@@ -19,12 +19,13 @@ pub enum World {
 }
 
 /// Imports that a handler always gets. Our own interfaces match within 0.1.x, which only adds functions.
-const HANDLER_GRANTS: [&str; 14] = [
+const HANDLER_GRANTS: [&str; 15] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
     MESSAGES,
     EXPIRY,
+    ERASURE,
     "shardloom:shard/shard-info@0.1.",
     "wasi:logging/logging@0.1.0-draft",
     "wasi:config/store@0.2.0-rc.1",
@@ -55,6 +56,8 @@ const CALENDAR: &str = "shardloom:shard/calendar@0.1.";
 const MESSAGES: &str = "shardloom:shard/messages@0.1.";
 /// The import by which a component writes values that expire.
 const EXPIRY: &str = "shardloom:shard/expiry@0.1.";
+/// The import by which a component erases objects.
+const ERASURE: &str = "shardloom:shard/erasure@0.1.";
 
 /// Imports that every workload gets as well, because compilers for many languages import WASI whatever the
 /// program does. There is nothing behind files, sockets and the environment.
@@ -153,6 +156,11 @@ pub fn sends_messages(imports: &[String]) -> bool {
 /// Whether a component can write values that expire.
 pub fn has_values_expire(imports: &[String]) -> bool {
     imports.iter().any(|import| stands_for(EXPIRY, import))
+}
+
+/// Whether a component can erase objects.
+pub fn erases_objects(imports: &[String]) -> bool {
+    imports.iter().any(|import| stands_for(ERASURE, import))
 }
 
 /// Whether a component imports anything of WASI 0.3, which is asynchronous.

@@ -141,6 +141,17 @@ impl Transaction {
             .collect()
     }
 
+    /// Has the object of the call's key [erased](crate::erasure) once the call has replied.
+    pub fn erase(&mut self, key: &str) -> Answer<()> {
+        if !self.view.is_object() {
+            let words = "this state belongs to the shard, and only that of --state-scope object is erased: \
+                         delete the key's rows one by one";
+            // The one case of `store-error` that has words.
+            return Ok(Err(Refused::TooLarge(words.into())));
+        }
+        self.set_around(&Space::erased(), key.as_bytes(), Vec::new(), &[])
+    }
+
     /// Sends a message to a workload. `known` says up to which entry of the control log it is known that it may
     /// go there, or why it may not.
     pub fn send(&mut self, workload: &str, mut sent: Sent, known: Result<u64, String>) -> Answer<()> {

@@ -40,7 +40,7 @@ pub enum Held {
     /// The receiver's shard function gives a key no shard.
     #[error(
         "its shard function gives the key {key:?} no shard ({why}); the others go on. While it keeps nothing it can be \
-             deployed with another function; else these end with `undeploy --delete-state` alone"
+             deployed with another function; else these stay with their sender, and hold up nothing"
     )]
     NoShard {
         /// The first such key.

@@ -88,7 +88,7 @@ pub fn keep(view: &dyn StateView, arriving: Vec<Arriving>, now: u64) -> Result<C
         return Ok(Changed::default());
     }
     let waiting = arriving.len() as isize;
-    let mut number = view.get(&NEXT)?.and_then(|row| row[..].try_into().ok()).map_or(0, u64::from_be_bytes);
+    let mut number = next_number(view)?;
     let (mut writes, mut keys) = (Vec::with_capacity(arriving.len() + 2), BTreeSet::new());
     for (key, message) in arriving {
         writes.push(Write { key: row(WAITING, &key, number), value: Some(encode(&message)?.into()) });
@@ -103,6 +103,16 @@ pub fn keep(view: &dyn StateView, arriving: Vec<Arriving>, now: u64) -> Result<C
         }
     }
     Ok(Changed { writes, waiting })
+}
+
+/// The number that the next message gets.
+pub(crate) fn next_number(view: &dyn StateView) -> Result<u64, StateError> {
+    Ok(view.get(&NEXT)?.and_then(|row| row[..].try_into().ok()).map_or(0, u64::from_be_bytes))
+}
+
+/// What becomes of a key's timer once its oldest messages are removed: it remembers none of their tries.
+pub(crate) fn begin_anew(view: &dyn StateView, key: &str, now: u64) -> Result<Write, StateError> {
+    timer_of(key).write(first_row(AllRules, view, key)?.map(|_| Timer::of_host(now)).as_ref())
 }
 
 /// The message that a key carries out next, and its number: the oldest one.

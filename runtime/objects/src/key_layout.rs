@@ -14,7 +14,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::rows::Kind;
+use crate::rows::{ERASED, Kind};
 
 const PLAIN: u8 = Kind::Value as u8;
 const BUCKET: u8 = Kind::BucketValue as u8;
@@ -62,6 +62,11 @@ impl Space {
         prefix.put_u8(workload.len() as u8);
         prefix.put_slice(workload.as_bytes());
         Space(prefix.freeze())
+    }
+
+    /// The marks of objects that are erased.
+    pub(crate) fn erased() -> Space {
+        Space(Bytes::from_static(&ERASED))
     }
 
     /// The guest's key as the state has it.

@@ -11,7 +11,8 @@
 //!   and what changes with it; [`calendar`]: dates as people say them;
 //! - [`outbox`]: what becomes of messages that are sent; [`inbox`]: and of those that arrive;
 //! - [`transaction`] with [`bounds`] and [`scan`]: what a call sees and may write; [`call`]: its other imports;
-//! - [`sweep`]: how what has expired goes; [`unexpired`]: what calls see meanwhile;
+//! - [`sweep`]: how what has expired goes; [`unexpired`]: what calls see meanwhile; [`erasure`]: how an object goes;
+//! - [`extract`]: one object out of a backup; [`rescoping`]: the rows of a shard as those of objects;
 //! - [`turns`]: what runs next on a node, by what its [`looks`] find; [`channels`]: where it delivers next; [`waits`]: why
 //!   something has not run;
 //! - [`world`]: all of it for one workload, without a node, for the tests of handlers.
@@ -22,8 +23,10 @@ pub mod bounds;
 pub mod calendar;
 pub mod call;
 pub mod channels;
+pub mod erasure;
 pub mod expiring;
 pub mod expiry;
+pub mod extract;
 pub mod inbox;
 pub mod key_layout;
 pub mod looks;
@@ -33,6 +36,7 @@ pub mod object;
 pub mod outbox;
 pub mod parts;
 pub mod replies;
+pub mod rescoping;
 pub mod rows;
 pub mod scan;
 pub mod state;

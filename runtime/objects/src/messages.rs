@@ -17,7 +17,7 @@
 //!
 //! The shard of a message that has none is [`ASIDE`](crate::outbox::ASIDE).
 //!
-//! The *origin* is 0 in a cluster that was never restored, and another number after each restore. Epochs begin anew in
+//! The *origin* is 0 for a sender that was never restored, and another number after each restore of it. Epochs begin anew in
 //! another cluster, and names with them.
 
 use std::ops::Range;
@@ -88,7 +88,7 @@ impl Arrived {
     }
 }
 
-/// Which restore a cluster has had last.
+/// Which restore the sender of a message has had last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The origin of the messages that are sent since.
@@ -217,6 +217,12 @@ impl<'a> Staged<'a> {
         let (workload, number) = split(row).filter(|_| row.first() == Some(&OUTBOX))?;
         Some(Staged { workload, number: u32::from_be_bytes(number.try_into().ok()?) })
     }
+}
+
+/// The workload that has sent the messages of which a row says that they have arrived, and their origin; none for other rows.
+pub fn sender_of_mark(row: &[u8]) -> Option<(&str, u64)> {
+    let (workload, lane) = split(row).filter(|_| row.first() == Some(&MARKS))?;
+    Some((workload, u64::from_be_bytes(*lane.last_chunk()?)))
 }
 
 /// The keys that begin like this.

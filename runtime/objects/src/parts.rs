@@ -149,7 +149,19 @@ pub fn is_value(key: &[u8]) -> bool {
     Kind::of(key).is_some_and(Kind::is_value)
 }
 
-fn name_of(key: &[u8]) -> Bytes {
+/// The key of the value whose parts a row names, if it does.
+pub(crate) fn named_by(row: &[u8]) -> Option<&[u8]> {
+    row.strip_prefix(&[EXPIRY, NAMED])
+}
+
+/// The keys of the parts that such a row names.
+pub(crate) fn rows_named(name: &[u8]) -> Result<Vec<Bytes>, StateError> {
+    let (parts, _) = parse_name(name)?;
+    Ok((0..parts.count).map(|number| parts.part(number)).collect())
+}
+
+/// The row that names the parts of a value.
+pub(crate) fn name_of(key: &[u8]) -> Bytes {
     [&[EXPIRY, NAMED], key].concat().into()
 }
 

@@ -4,7 +4,8 @@
 //! one is never there without the other. A call that wrote nothing is not kept; it runs again. Guests see none of these rows:
 //!
 //! ```text
-//! 2, first 16 bytes of sha256(key, 0, idempotency-key)    fingerprint of request and caller, number, version, reply
+//! 2, first 16 bytes of sha256(key, 0, idempotency-key)    fingerprint of request and caller, number, version, reply, and
+//!                                                         with a reply the first 8 bytes of sha256(key)
 //! 3, number (8 bytes, big-endian)                         the 16 bytes above, and when it was kept: the oldest goes first
 //! 4                                                       numbers of the oldest and the next
 //! 5                                                       the clock of kept replies
@@ -60,6 +61,8 @@ const ORDER: u8 = Kind::ReplyOrder as u8;
 const COUNT: u8 = Kind::ReplyCount as u8;
 const CLOCK: u8 = Kind::ReplyClock as u8;
 const NAME_BYTES: usize = 16;
+/// Bytes that say which key a reply is of. They stand behind all else in the row, where older builds pass over them.
+const OWNER_BYTES: usize = 8;
 /// Of a fingerprint, what is of the request; the rest is of its caller.
 const REQUEST_BYTES: usize = 8;
 /// What the level of formats must be for the fingerprint in two parts.
@@ -77,6 +80,8 @@ pub struct Idempotent {
     fingerprint: [u8; NAME_BYTES],
     /// Those that other levels of formats have written for the same call.
     others: [[u8; NAME_BYTES]; 2],
+    /// Which key it is for.
+    owner: [u8; OWNER_BYTES],
 }
 
 /// What the state says of such a call.
@@ -147,7 +152,7 @@ impl Idempotent {
         } else {
             (older, [by_credentials, by_caller])
         };
-        Some(Idempotent { name, fingerprint, others })
+        Some(Idempotent { name, fingerprint, others, owner: owner(&request.key) })
     }
 
     /// The same for a call that is to be carried out later: it is another one than the same call at once.
@@ -162,7 +167,7 @@ impl Idempotent {
     /// The name of a message that a client has sent, by which it asks for the reply.
     pub fn of_message(key: &str, ticket: u64) -> Idempotent {
         let name = digest(&[key.as_bytes(), b"message", &ticket.to_be_bytes()]);
-        Idempotent { name, fingerprint: name, others: [name; 2] }
+        Idempotent { name, fingerprint: name, others: [name; 2], owner: owner(key) }
     }
 
     /// Asks the state for the call.
@@ -196,10 +201,7 @@ impl Idempotent {
         served: Duration,
     ) -> Result<Vec<Write>, StateError> {
         let known_max = (state_bytes_max / KNOWN_PART / KNOWN_BYTES).clamp(KEPT_MAX, KNOWN_MAX);
-        let mut count: Count = match state.get(&[COUNT])? {
-            Some(row) => read(&row)?,
-            None => Count::default(),
-        };
+        let mut count = count(state)?;
         let before = state.get(&[CLOCK])?.map_or(0, |row| read_time(&row));
         let now = before.saturating_add(served.as_micros() as u64);
         let mut changes = Vec::with_capacity(7);
@@ -222,12 +224,13 @@ impl Idempotent {
         let number = count.next;
         count.next += 1;
         if let Some(over) = number.checked_sub(KEPT_MAX).filter(|over| *over >= count.oldest) {
-            changes.extend(without_reply(state, over)?);
+            changes.extend(without_reply(state, over, |_| true)?);
         }
         let headers: usize = reply.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         let kept = (headers + reply.body.len() <= REPLY_BYTES_MAX).then(|| reply.clone());
         let record = Record { fingerprint: self.fingerprint, number, version, reply: kept };
-        changes.push(Write { key: self.record_key(), value: Some(write(&record)?) });
+        let record = if record.reply.is_some() { write(&(record, self.owner)) } else { write(&record) };
+        changes.push(Write { key: self.record_key(), value: Some(record?) });
         let ordered = [&self.name[..], &now.to_be_bytes()].concat();
         changes.push(Write { key: order_key(number), value: Some(ordered.into()) });
         let clock = Bytes::copy_from_slice(&now.to_be_bytes());
@@ -241,14 +244,40 @@ impl Idempotent {
     }
 }
 
-/// Takes the reply from what is known of a call.
-fn without_reply(state: &dyn StateView, number: u64) -> Result<Option<Write>, StateError> {
+/// The number that the next kept reply gets.
+pub(crate) fn next_number(state: &dyn StateView) -> Result<u64, StateError> {
+    Ok(count(state)?.next)
+}
+
+/// Takes the replies of a key, of those before a number. That the calls were carried out stays known. Replies that do not say
+/// whose they are go, too.
+pub(crate) fn withheld(state: &dyn StateView, key: &str, before: u64) -> Result<Vec<Write>, StateError> {
+    let (own, count) = (owner(key), count(state)?);
+    let numbers = count.oldest.max(count.next.saturating_sub(KEPT_MAX))..before;
+    let is_meant = |owner: &[u8]| owner.is_empty() || owner == own;
+    numbers.filter_map(|number| without_reply(state, number, is_meant).transpose()).collect()
+}
+
+fn count(state: &dyn StateView) -> Result<Count, StateError> {
+    state.get(&[COUNT])?.map_or_else(|| Ok(Count::default()), |row| read(&row))
+}
+
+fn owner(key: &str) -> [u8; OWNER_BYTES] {
+    digest(&[key.as_bytes()]).first_chunk().copied().unwrap_or_default()
+}
+
+/// Takes the reply from what is known of a call, if its owner is meant.
+fn without_reply(
+    state: &dyn StateView,
+    number: u64,
+    is_meant: impl Fn(&[u8]) -> bool,
+) -> Result<Option<Write>, StateError> {
     let order = state.get(&order_key(number))?;
     let Some(name) = order.as_ref().and_then(|row| row.get(..NAME_BYTES)) else { return Ok(None) };
     let key: Bytes = [&[RECORD], name].concat().into();
     let Some(row) = state.get(&key)? else { return Ok(None) };
-    let record: Record = read(&row)?;
-    if record.reply.is_none() {
+    let (record, owner): (Record, _) = postcard::take_from_bytes(&row).map_err(unreadable)?;
+    if record.reply.is_none() || !is_meant(owner) {
         return Ok(None);
     }
     Ok(Some(Write { key, value: Some(write(&Record { reply: None, ..record })?) }))
@@ -264,8 +293,11 @@ fn read_time(bytes: &[u8]) -> u64 {
 }
 
 fn read<'a, T: Deserialize<'a>>(row: &'a [u8]) -> Result<T, StateError> {
-    postcard::from_bytes(row)
-        .map_err(|error| StateError::new(format!("a kept reply cannot be read: {error}")))
+    postcard::from_bytes(row).map_err(unreadable)
+}
+
+fn unreadable(error: postcard::Error) -> StateError {
+    StateError::new(format!("a kept reply cannot be read: {error}"))
 }
 
 fn write<T: Serialize>(row: &T) -> Result<Bytes, StateError> {
@@ -350,11 +382,16 @@ mod tests {
         rows.keep("once", Duration::from_micros(258));
         let written: Vec<String> = rows.0.iter().map(|(key, value)| format!("{key:x} {value:x}")).collect();
         let golden = [
-            "02cb0476e1fed926a568c1a9ed82be4635 43400690065ef860979ec875d56cd228000101c8010004646f6e65",
+            "02cb0476e1fed926a568c1a9ed82be4635 43400690065ef860979ec875d56cd228000101c8010004646f6e6542d9f8b63022a2b1",
             "030000000000000000 cb0476e1fed926a568c1a9ed82be46350000000000000102",
             "04 0001",
             "05 0000000000000102",
         ];
         assert_eq!(written, golden);
+
+        // Earlier builds wrote the reply without its owner.
+        let (key, row) = rows.0.first_key_value().map(|(key, row)| (key.clone(), row.clone())).unwrap();
+        rows.0.insert(key, row.slice(..row.len() - OWNER_BYTES));
+        assert!(rows.knows("once"));
     }
 }

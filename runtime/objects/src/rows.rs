@@ -36,7 +36,7 @@ pub enum Kind {
     MessageNumber = 0x0d,
     /// One whose arrival is confirmed while a backup is made.
     MessageRetained = 0x0e,
-    /// When a value [expires](crate::expiry), or its [parts](crate::parts).
+    /// When a value [expires](crate::expiry), or its [parts](crate::parts); that an object is [erased](crate::erasure).
     BesideValue = 0x0f,
     /// A value of an [object](crate::object).
     ObjectValue = 0x10,
@@ -100,10 +100,18 @@ impl Kind {
 pub(crate) const GONE: [u8; 2] = [Kind::BesideValue as u8, 5];
 /// The lowest level of formats whose builds know them.
 pub const GONE_SINCE: u32 = 9;
+/// Begins the rows that say which objects are [erased](crate::erasure).
+pub(crate) const ERASED: [u8; 2] = [Kind::BesideValue as u8, 6];
+/// The lowest level of formats whose builds know them.
+pub const ERASED_SINCE: u32 = 9;
 
 /// The lowest level of formats whose builds keep a row right; none for one of a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {
-    if row.starts_with(&GONE) { Some(GONE_SINCE) } else { Kind::of(row).map(Kind::level) }
+    match row.first_chunk() {
+        Some(&GONE) => Some(GONE_SINCE),
+        Some(&ERASED) => Some(ERASED_SINCE),
+        _ => Kind::of(row).map(Kind::level),
+    }
 }
 
 /// The first key after this one.

@@ -60,6 +60,11 @@ pub trait StateView: Send + Sync {
     fn reserve(&self, _bytes: u64) -> u64 {
         0
     }
+
+    /// Whether it is the state of one object, and not that of a shard.
+    fn is_object(&self) -> bool {
+        false
+    }
 }
 
 /// The state could not be read: a fault of this node, not of the guest.

@@ -36,6 +36,9 @@ pub const MESSAGES: &str = "\x01";
 /// The name of the timer by which what has [expired](crate::expiry) of its key is removed.
 pub const EXPIRING: &str = "\x02";
 
+/// The name of the timer by which the rows of its key go once that is [erased](crate::erasure).
+pub const ERASING: &str = "\x03";
+
 /// Begins the rows by which they are found when they are due.
 pub const DUE: u8 = Kind::TimerDue as u8;
 /// Begins the rows of those that somebody should look at.
@@ -220,6 +223,16 @@ impl TimerName<'_> {
     pub fn of_row(row: &[u8]) -> Option<TimerName<'_>> {
         TimerName::of(row.get(1..)?)
     }
+}
+
+/// Whether a timer of this name is one of the host's own.
+pub fn is_hosts(name: &str) -> bool {
+    name.starts_with(char::is_control)
+}
+
+/// The keys of the rows of all timers that a key's guest has set.
+pub fn of_guest(key: &str) -> Range<Bytes> {
+    TimerName { key, name: " " }.row()..[&[TIMERS], key.as_bytes(), &[1]].concat().into()
 }
 
 /// The keys of the rows of [`DUE`] up to this time, and it is in them.

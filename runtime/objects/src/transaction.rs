@@ -25,7 +25,7 @@ use crate::state::{Scan, StateError, StateView, Write};
 
 /// What a call has done so far.
 pub struct Transaction {
-    view: Arc<dyn StateView>,
+    pub(crate) view: Arc<dyn StateView>,
     bounds: WriteBounds,
     changes: BTreeMap<Bytes, Change>,
     /// When values expire that the call has written, by their keys.
@@ -201,7 +201,9 @@ impl Transaction {
         }
         let set_bytes =
             self.set_bytes - before.map_or(0, |change| set_bytes(&change.value)) + set_bytes(&value);
-        if value.is_some() && !self.fits(&key, set_bytes)? {
+        // An erasure is how a full state gets room.
+        let takes_room = value.is_some() && !(matches!(kind, Kind::Whole) && *space == Space::erased());
+        if takes_room && !self.fits(&key, set_bytes)? {
             return Ok(Err(Refused::Quota(self.bounds.state_bytes)));
         }
         self.batch_bytes = batch_bytes;

@@ -12,6 +12,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{Run, in_order};
 
 use crate::bounds::WriteBounds;
+use crate::erasure::{self, Erasure};
 use crate::expiring::{next_alarm, with_expiry};
 use crate::inbox;
 use crate::memory::Rows;
@@ -162,12 +163,19 @@ impl World {
             Cause::Message(number, message) => {
                 let tried = inbox::tried(&*self.rows, (&key, number, &message), (run, None), self.now)?;
                 if tried.waiting == 0 {
-                    self.held.insert(key);
+                    self.held.insert(key.clone());
                 }
                 writes.extend(tried.writes);
             }
         }
+        if erasure::asked_in(&writes).is_some() {
+            writes.extend(erasure::begun(&*self.rows, &key, self.now)?);
+        }
         self.write(writes)?;
+        let mut erasure = Erasure::of(&key);
+        while let Some(step) = erasure.step(&*self.rows, self.now)? {
+            self.write(step.writes)?;
+        }
         self.post(own, &sent)
     }
 

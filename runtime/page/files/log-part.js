@@ -40,7 +40,12 @@ export function logPart(name, signal) {
   /** @param {any} news a line, or what is said in place of some */
   const add = (news) => {
     const isAtEnd = rows.scrollHeight - rows.scrollTop - rows.clientHeight < 30;
-    rows.append(news.message === undefined ? gap(news) : lineOf(news));
+    const row = news.message === undefined ? gap(news) : lineOf(news);
+    let before = rows.lastElementChild;
+    // Each node tells its own lines, in order.
+    while (before && Number(before.getAttribute("data-at")) > news.at_ms) before = before.previousElementSibling;
+    if (before) before.after(row);
+    else rows.prepend(row);
     if (rows.childElementCount > LINES_MAX) rows.firstElementChild?.remove();
     if (isAtEnd) rows.scrollTop = rows.scrollHeight;
     say(note, "");
@@ -62,11 +67,19 @@ function lineOf(line) {
   const dropped = line.dropped > 0 ? ` (${count(line.dropped, "line")} before it dropped)` : "";
   return make(
     "li",
-    { class: line.level },
+    { class: line.level, "data-at": String(line.at_ms) },
     make("time", { title: where }, clock(line.at_ms)),
     make("span", { class: "where" }, where),
-    make("span", {}, line.context ? `${line.context}: ` : "", line.message, dropped),
+    make("span", {}, line.context ? `${line.context}: ` : "", about(line.failure), line.message, dropped),
   );
+}
+
+/** What has failed, as far as the visitor is told. @param {any} failure */
+function about(failure) {
+  if (!failure) return "";
+  const { key, method, tries, given_up } = failure;
+  const known = [key && `key ${key}`, method, tries && `try ${tries}`, given_up && "given up"].filter(Boolean);
+  return known.length > 0 ? `[${known.join(", ")}] ` : "";
 }
 
 /** @param {any} news */

@@ -24,5 +24,6 @@ pub mod shard_file;
 pub mod shown;
 pub mod timers;
 pub mod trailers;
+mod transfer;
 pub mod waits;
 pub mod workload;

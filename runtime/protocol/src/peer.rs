@@ -20,6 +20,9 @@ use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
 use crate::shown::ShownCall;
 use crate::timers::{TimerCall, TimerTrouble, TimersAsk, TimersFound};
+pub use crate::transfer::{
+    ReadShard, RestoreRows, RestoreShard, RestoreStage, RestoreStep, ShardPart, TransferRefusal,
+};
 use crate::workload::WorkloadLimits;
 
 /// What one server asks of another.
@@ -122,6 +125,14 @@ pub enum PeerRequest {
     ShownSend(Box<ShownCall>),
     /// Which messages stay with their senders there. Of level 9.
     HeldMessages,
+    /// Erase the object of this call, if its shard is yours; the reply is a call's. Of level 9.
+    Erase(Call),
+    /// Have an object keep these rows and no others, if its shard is yours; the reply is a call's. Of level 9.
+    Replace(Box<Mend>),
+    /// Tell where each workload keeps most, of the shards that you serve. Of level 9.
+    Fullest,
+    /// Pass a call on to a node that I do not reach; the reply is a call's. Of level 9.
+    Relay(Box<Relay>),
 }
 
 /// The answer to the request of the same name.
@@ -195,6 +206,34 @@ pub enum PeerReply {
     Noted,
     /// To [`PeerRequest::HeldMessages`].
     HeldMessages(Vec<HeldMessages>),
+    /// To [`PeerRequest::Fullest`].
+    Fullest(Vec<Fullest>),
+}
+
+/// The shard on which a workload keeps most, of those of one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fullest {
+    /// The workload.
+    pub workload: String,
+    /// The shard.
+    pub shard: ShardId,
+    /// Bytes that it keeps there.
+    pub bytes: u64,
+    /// Bytes that it may keep there.
+    pub bytes_max: u64,
+}
+
+/// A call for a third node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relay {
+    /// The shard's owner.
+    pub to: NodeId,
+    /// Whether it goes apart from small calls.
+    pub is_large: bool,
+    /// What is left until the caller's deadline, in milliseconds.
+    pub time_left_ms: u32,
+    /// The request, as the owner is to get it.
+    pub request: Bytes,
 }
 
 /// What one node has seen of calls that are bounded together.
@@ -265,81 +304,6 @@ pub struct LogEnds {
     pub disk: DiskId,
     /// The last entry of each log that was asked for.
     pub tails: Vec<(ShardId, Tail)>,
-}
-
-/// Asks for a part of a shard's state. The owner keeps what is left between two parts; a part that is lost cannot be had again.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReadShard {
-    /// The shard.
-    pub shard: ShardId,
-    /// Names the reading; random.
-    pub transfer: u64,
-    /// Counts the parts, from 0.
-    pub part: u32,
-}
-
-/// A part of a shard's state, as [`shard_file`](crate::shard_file) writes it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShardPart {
-    /// The next bytes.
-    pub bytes: Bytes,
-    /// Whether nothing comes after them.
-    pub last: bool,
-}
-
-/// A step of the restore of a shard.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreShard {
-    /// The shard.
-    pub shard: ShardId,
-    /// The backup that it is restored from: the sha256 of its manifest.
-    pub backup: Digest,
-    /// The step.
-    pub step: RestoreStep,
-}
-
-/// What is to be done to a shard that is restored.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestoreStep {
-    /// Begin, or go on.
-    Begin,
-    /// Write these rows.
-    Rows(Bytes),
-    /// All rows are written.
-    End,
-}
-
-/// Rows of a backup for one shard.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreRows {
-    /// The shard.
-    pub shard: ShardId,
-    /// The restore that they belong to: the index of its first entry in the control log.
-    pub restore: u64,
-    /// The rows, as [`shard_file`](crate::shard_file) writes them.
-    pub rows: Bytes,
-}
-
-/// How far the restore of a shard is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestoreStage {
-    /// Rows may be written.
-    Begun,
-    /// It has ended.
-    Ended,
-}
-
-/// Why a part of a shard's state was not sent or written.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TransferRefusal {
-    /// The node does not serve the shard now, or did not until the end.
-    NotServed,
-    /// Too much of the kind is under way on the node.
-    Busy,
-    /// The request does not fit what is there; for people.
-    Refused(String),
-    /// The node failed; for people.
-    Failed(String),
 }
 
 /// A component that is to be deployed.

@@ -76,6 +76,13 @@ pub enum ShardFileError {
 }
 
 impl StateRow {
+    /// The row of a workload, or of a namespace, which has this key there.
+    pub fn of(workload: &str, key: &[u8], value: Bytes) -> StateRow {
+        // A name has 128 bytes at most, and the index of a namespace 20.
+        let length = u8::try_from(workload.len()).unwrap_or(u8::MAX);
+        StateRow { key: [&[length], workload.as_bytes(), key].concat().into(), value }
+    }
+
     /// The workload, and its own key.
     ///
     /// # Errors

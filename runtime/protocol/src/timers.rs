@@ -16,6 +16,10 @@ pub enum TimerAct {
     RunNow,
     /// It is removed.
     Drop,
+    /// As `RunNow`, if its last run was given up. Of level 9.
+    RunGivenUp,
+    /// As `Drop`, if it is set aside. Of level 9.
+    DropSetAside,
 }
 
 /// A timer of the call's key, and what is to become of it.

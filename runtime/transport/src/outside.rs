@@ -36,6 +36,15 @@ pub enum OutsideError {
 #[derive(Debug, Clone)]
 pub struct Trust(Arc<ClientConfig>);
 
+/// The certificates of the authorities that this system trusts, in DER.
+pub fn systems_authorities() -> Vec<Vec<u8>> {
+    let found = rustls_native_certs::load_native_certs();
+    for error in found.errors {
+        tracing::warn!(%error, "an authority of this system cannot be read");
+    }
+    found.certs.iter().map(|certificate| certificate.to_vec()).collect()
+}
+
 impl Trust {
     /// The authorities that this system trusts. They are read once per process, because they may be hundreds
     /// of files.
@@ -47,11 +56,7 @@ impl Trust {
         if let Some(trust) = TRUST.get() {
             return Ok(trust.clone());
         }
-        let found = rustls_native_certs::load_native_certs();
-        for error in found.errors {
-            tracing::warn!(%error, "an authority of this system cannot be read");
-        }
-        let trust = Trust::only(found.certs)?;
+        let trust = Trust::only(systems_authorities().into_iter().map(CertificateDer::from).collect())?;
         Ok(TRUST.get_or_init(|| trust).clone())
     }
 

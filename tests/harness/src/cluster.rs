@@ -131,7 +131,8 @@ impl Cluster {
     /// The ends of all nodes' logs.
     pub fn logs(&self) -> String {
         let log = |node: &Process| {
-            format!("--- log of node {} ({}):\n{}", node.index, node.addresses.http, node.log_tail())
+            let ended = if node.runs() { "" } else { ", not running" };
+            format!("--- log of node {} ({}{ended}):\n{}", node.index, node.addresses.http, node.log_tail())
         };
         self.nodes.iter().map(log).collect::<Vec<_>>().join("\n")
     }

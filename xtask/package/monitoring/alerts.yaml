@@ -30,13 +30,45 @@ groups:
 
       - alert: ShardloomComponentFails
         expr: |
-          sum by (job, workload) (rate(shardloom_call_seconds_count{outcome=~"guest-trap|guest-limit|guest-timeout|no-response|shard-function-failed"}[5m]))
+          sum by (job, workload) (rate(shardloom_call_seconds_count{outcome=~"guest-trap|guest-limit|guest-timeout|no-response|shard-function-failed|failed|status-5xx"}[5m]))
             / sum by (job, workload) (rate(shardloom_call_seconds_count[5m])) > 0.01
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.workload }} fails in {{ $value | humanizePercentage }} of its calls"
-          description: "`shardloom logs {{ $labels.workload }}` shows its traps; `shardloom rollback` goes back a version."
+          description: "`shardloom logs {{ $labels.workload }}` says why; `shardloom rollback` goes back a version."
+
+      - alert: ShardloomTriesFail
+        expr: sum by (job, workload, cause) (increase(shardloom_failures_total{cause=~"message|timer"}[5m])) > 0
+        for: 6m
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.cause }} of {{ $labels.workload }} fails again and again"
+          description: "`shardloom logs {{ $labels.workload }} --level error` has each try, with its key and reason."
+
+      - alert: ShardloomGivenUp
+        expr: sum by (job, workload, cause) (shardloom_given_up) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} {{ $labels.cause }}(s) of {{ $labels.workload }} were given up"
+          description: "`shardloom {{ $labels.cause }}s {{ $labels.workload }} --given-up` says why, and --run-all has them run again."
+
+      - alert: ShardloomMessagesHeld
+        expr: sum by (job, waits_for) (shardloom_message_channels_held) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages do not arrive: they wait for {{ $labels.waits_for }}"
+          description: "`shardloom status` says between which workloads, and why."
+
+      - alert: ShardloomStateFillsUp
+        expr: max by (job, workload) (shardloom_state_used_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.workload }} keeps {{ $value | humanizePercentage }} of what it may on a shard"
+          description: "Its writes there are refused when that is used up: deploy it again with a higher --limit state_bytes."
 
       - alert: ShardloomDiskFull
         expr: shardloom_disk_full == 1
@@ -44,7 +76,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Enlarge it, add a node, or delete state: the node goes on by itself."
+          description: "Enlarge it, or add a node. Delete nothing in the data directory. The node goes on by itself."
 
       - alert: ShardloomDiskFillsUp
         expr: predict_linear(shardloom_disk_free_bytes[6h], 24 * 3600) < 512 * 1024 * 1024

@@ -1,4 +1,4 @@
-//! Dashboard and alert rules, held against the metrics of a running node.
+//! Dashboard, alert rules and the manual, held against the metrics of a running node.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use shardloom_harness::cluster::check;
-use shardloom_harness::{Options, tool};
+use shardloom_harness::{Options, artefacts, tool};
 
 use crate::made::{package, said};
 
@@ -17,16 +17,18 @@ fn named(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn dashboard_and_alerts_name_only_what_a_node_counts() {
+fn dashboard_alerts_and_manual_name_only_what_a_node_counts() {
     check(Options::of(1), |cluster| {
         cluster.deploy("counter", "c", &[])?;
         cluster.call(0, "c", "key", "add", b"1")?.good()?;
         let metrics = cluster.admin(0, "GET", "/metrics").send()?.good()?.text();
         let samples = metrics.lines().filter(|line| !line.starts_with('#'));
         let names = samples.filter_map(|line| line.split(['{', ' ']).next());
-        let counted: BTreeSet<String> = names.map(str::to_owned).collect();
+        // This one has a series from the first move on, and one node moves nothing.
+        let counted: BTreeSet<String> = names.chain(["shardloom_moves_total"]).map(str::to_owned).collect();
         let alerts = package("monitoring", "monitoring")?;
-        for path in [alerts.with_file_name("shardloom-dashboard.json"), alerts] {
+        let manual = artefacts::workspace().join("docs/watching.md");
+        for path in [alerts.with_file_name("shardloom-dashboard.json"), alerts, manual] {
             let used = named(&fs::read_to_string(&path)?);
             ensure!(used.len() > 5, "{} names few metrics: {used:?}", path.display());
             let unknown: Vec<&String> = used.difference(&counted).collect();

@@ -51,6 +51,7 @@ pub(super) fn import(name: &str, mut asked: Asked<'_>, call: &mut Call, now: u64
             state.set_timer(TimerName { key, name: &name }, (due, now), method, body)?.map(|()| said)?
         }
         "cancel-timer" => said.text(state.cancel_timer(TimerName { key, name: &asked.next::<String>()? })??),
+        "erase" => state.erase(key)?.map(|()| said)?,
         "timers" => {
             let (of, last) = (asked.maybe::<String>()?, asked.maybe::<String>()?);
             let page = state.timers(of.as_deref().unwrap_or(key), last.as_deref(), asked.next()?)?;

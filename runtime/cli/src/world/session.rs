@@ -189,6 +189,9 @@ impl Session {
         if word.ends_with("-timer") {
             bail!("timers belong to the key of a call, and none is under way");
         }
+        if word == "erase" {
+            bail!("the object of a call is erased, and none is under way");
+        }
         let mut call = self.world.begin(&self.key)?;
         let said = import(word, asked, &mut call, now)?;
         self.world.end(call, Run::Done, &self.name)?;
@@ -239,6 +242,29 @@ mod tests {
                 ("values", "ok"),
                 ("begin ada get", "ok"),
                 ("get - total", "ok 1"),
+            ],
+        );
+    }
+
+    #[test]
+    fn an_object_is_erased_if_its_call_replies_however_full_the_state_is() {
+        check(
+            |_| (),
+            &[
+                ("begin ada add", "ok"),
+                ("set - total 1", "ok"),
+                ("set-timer tea after 5000 drink hot", "ok"),
+                ("end done", "ok"),
+                ("bounds 512 512 10 4096 1", "ok"),
+                ("begin ada leave", "ok"),
+                ("erase", "ok"),
+                ("end failed", "ok"),
+                ("begin ada leave", "ok"),
+                ("get - total", "ok 1"),
+                ("erase", "ok"),
+                ("end done", "ok"),
+                ("next-timer 1893456009000", "ok"),
+                ("values", "ok"),
             ],
         );
     }

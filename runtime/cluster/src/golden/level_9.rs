@@ -4,8 +4,9 @@ use shardloom_control::level::Level;
 use shardloom_control::operations::{
     CreateAccessToken, CreateLimitedToken, DeployWorkload, EndToken, RaiseLevel, RetainForBackup,
 };
-use shardloom_control::{ControlCommand, TokenLimits, TokenRole};
+use shardloom_control::{ControlCommand, RestoreChange, TokenLimits, TokenRole};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::kept::KeptName;
 use shardloom_sharding::ids::NodeId;
 
 use super::{hold, level_2, level_8, spec};
@@ -29,6 +30,8 @@ fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
         },
     };
     let create = |name| ControlCommand::CreateLimitedToken(Box::new(limited(name)));
+    let names = [("v".to_owned(), KeptName::Rows)].into();
+    let partial = RestoreChange::BeginPartial { backup: Digest([9; 32]), names, undeployed_after: None };
     vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),
         ("deploy-with-host-only", ControlCommand::DeployWorkload(deploy)),
@@ -39,6 +42,7 @@ fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
             "retain-for-backup",
             ControlCommand::RetainForBackup(RetainForBackup { backup: 7, until: Some(300) }),
         ),
+        ("begin-partial-restore", ControlCommand::Restore(Box::new(partial))),
     ]
 }
 
@@ -50,5 +54,6 @@ fn what_level_9_adds_stays_as_it_is() {
     let control = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap().control.unwrap();
     assert_eq!(control.backups, [(7, 300)].into());
     assert_eq!((control.level(), control.access.limits().len()), (Level(9), 1));
+    assert!(control.level_4.restores.is_partial());
     hold(LEVEL_9, &written);
 }

@@ -39,6 +39,9 @@ pub(crate) enum Met {
 /// A question for this machine, and whoever waits for the answer.
 pub(super) type Asked = (Ask, oneshot::Sender<Answer>);
 
+/// Who has answered, where unless it is this machine, and what.
+type Heard = (NodeId, Option<SocketAddr>, Answer);
+
 /// Asks everybody.
 pub(super) struct Rounds {
     places: std::sync::Arc<shardloom_discovery::Places>,
@@ -87,7 +90,7 @@ impl Rounds {
         let mut complete = 0;
         loop {
             let found = self.places.look().await;
-            let heard = self.ask_all(&found.addresses, &Ask::Hello).await;
+            let (heard, clones) = self.greet(&found.addresses).await;
             let mut present = Present::default();
             let chosen = heard.iter().find_map(|(.., answer)| match answer {
                 Answer::Chosen(entries) => Some(entries).filter(|entries| entries.has(self.me)),
@@ -117,7 +120,7 @@ impl Rounds {
             let count = present.strangers.len();
             let too_many = count >= 2 * self.expect;
             complete = if count >= self.expect && !too_many { complete + 1 } else { 0 };
-            self.tell(&present, &found.failed, too_many);
+            self.tell(&present, (&found.failed, &clones), too_many);
             let first = present.strangers.keys().next() == Some(&self.me);
             if complete > 0
                 && (first || complete > PATIENCE_ROUNDS)
@@ -171,7 +174,7 @@ impl Rounds {
     }
 
     /// Says what is waited for, once.
-    fn tell(&mut self, present: &Present, failed: &[String], too_many: bool) {
+    fn tell(&mut self, present: &Present, (failed, clones): (&[String], &[SocketAddr]), too_many: bool) {
         let (count, expect) = (present.strangers.len(), self.expect);
         if count == 0 {
             return;
@@ -190,6 +193,12 @@ impl Rounds {
         if !failed.is_empty() && count < expect {
             text = format!("{text}; not found: {}", failed.join(", "));
         }
+        if !clones.is_empty() && count < expect {
+            text = format!(
+                "too few machines for a cluster: those at {clones:?} have this one's id, so they are clones of one that had started: on all but \
+                 one of them stop the node, move its data directory away, and start it again"
+            );
+        }
         self.say(text);
     }
 
@@ -200,12 +209,23 @@ impl Rounds {
         }
     }
 
+    /// Asks who is there; says besides where machines are that have this one's id and another address.
+    async fn greet(&self, all: &BTreeSet<SocketAddr>) -> (Vec<Heard>, Vec<SocketAddr>) {
+        let (own, heard) = futures::join!(self.ask_self(Ask::Hello), self.ask_at(all, &Ask::Hello));
+        let (same_id, mut heard): (Vec<Heard>, Vec<Heard>) =
+            heard.into_iter().partition(|(node, ..)| *node == self.me);
+        let is_clone = |answer: &Answer| match (answer, &own) {
+            (Answer::Stranger(it, _), Some(Answer::Stranger(own, _))) => it.addresses != own.addresses,
+            _ => false,
+        };
+        let clones =
+            same_id.iter().filter(|(.., answer)| is_clone(answer)).filter_map(|(_, at, _)| *at).collect();
+        heard.extend(own.map(|own| (self.me, None, own)));
+        (heard, clones)
+    }
+
     /// Asks this machine and all others, at the same time.
-    async fn ask_all(
-        &self,
-        others: &BTreeSet<SocketAddr>,
-        ask: &Ask,
-    ) -> Vec<(NodeId, Option<SocketAddr>, Answer)> {
+    async fn ask_all(&self, others: &BTreeSet<SocketAddr>, ask: &Ask) -> Vec<Heard> {
         let (own, mut answers) = futures::join!(self.ask_self(ask.clone()), self.ask_others(others, ask));
         answers.extend(own.map(|own| (self.me, None, own)));
         answers
@@ -217,17 +237,15 @@ impl Rounds {
         answer.await.ok()
     }
 
-    async fn ask_others(
-        &self,
-        others: &BTreeSet<SocketAddr>,
-        ask: &Ask,
-    ) -> Vec<(NodeId, Option<SocketAddr>, Answer)> {
-        let answers = join_all(others.iter().map(|at| self.ask(*at, ask, ANSWER_MAX))).await;
-        let answers = answers.into_iter().zip(others);
-        let answers =
-            answers.filter_map(|(answer, at)| answer.map(|(node, answer)| (node, Some(*at), answer)));
+    async fn ask_others(&self, others: &BTreeSet<SocketAddr>, ask: &Ask) -> Vec<Heard> {
         // One of the addresses may be this machine's own, which has answered already.
-        answers.filter(|(node, ..)| *node != self.me).collect()
+        self.ask_at(others, ask).await.into_iter().filter(|(node, ..)| *node != self.me).collect()
+    }
+
+    async fn ask_at(&self, all: &BTreeSet<SocketAddr>, ask: &Ask) -> Vec<Heard> {
+        let answers = join_all(all.iter().map(|at| self.ask(*at, ask, ANSWER_MAX))).await;
+        let answers = answers.into_iter().zip(all);
+        answers.filter_map(|(answer, at)| answer.map(|(node, answer)| (node, Some(*at), answer))).collect()
     }
 
     async fn ask(&self, at: SocketAddr, ask: &Ask, wait: Duration) -> Option<(NodeId, Answer)> {

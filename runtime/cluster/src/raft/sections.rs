@@ -3,6 +3,7 @@
 //! A section that is missing has its default. So a new part of the state is one line in each function here.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use shardloom_control::ControlState;
@@ -14,6 +15,7 @@ pub(super) type Sections = BTreeMap<String, Vec<u8>>;
 pub(super) fn of(control: &ControlState) -> Result<Sections, postcard::Error> {
     Ok(Sections::from([
         ("backups".to_owned(), postcard::to_stdvec(&control.backups)?),
+        ("partial-restores".to_owned(), postcard::to_stdvec(&control.level_4.restores.partial)?),
         ("token-limits".to_owned(), postcard::to_stdvec(&control.access.limits())?),
     ]))
 }
@@ -21,6 +23,7 @@ pub(super) fn of(control: &ControlState) -> Result<Sections, postcard::Error> {
 /// Puts them back into a state.
 pub(super) fn read(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
     control.backups = section(sections, "backups")?;
+    Arc::make_mut(&mut control.level_4.restores).partial = section(sections, "partial-restores")?;
     control.access.limit(section(sections, "token-limits")?);
     Ok(())
 }

@@ -29,6 +29,7 @@ impl Operation for ChangeVersion {
     fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
         let ChangeVersion { name, base, change } = self;
         let index = entry.index;
+        state.level_4.restores.may_deploy(name)?;
         let Some(workload) = state.workloads.get(name) else {
             return Err(Refused::UnknownWorkload { name: name.clone() });
         };

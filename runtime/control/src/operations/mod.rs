@@ -28,6 +28,7 @@ mod remove_member;
 mod remove_workload;
 mod repair_shards;
 mod restore;
+mod restore_partial;
 mod retain_for_backup;
 mod retain_messages;
 mod revoke_access_token;

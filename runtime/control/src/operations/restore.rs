@@ -6,6 +6,9 @@
 //!   '--> GiveUp, at any time: the state of all these names is deleted
 //! ```
 //!
+//! `BeginPartial` stands for `Begin` and all its names, in a cluster that goes on. It deletes what these names keep. Those of
+//! them that are deployed stay so, without calls: others can still send them messages, which wait for the end.
+//!
 //! A restore is named by the index of its first entry. Whoever begins the same backup again goes on with it.
 
 use std::collections::BTreeMap;
@@ -20,7 +23,7 @@ use crate::events::Event;
 use crate::level::{self, Level};
 use crate::operation::{About, Entry, Operation, said};
 use crate::outcome::{Outcome, Refused};
-use crate::restores::{Restore, RestoreChange, RestoreRefused, Restores};
+use crate::restores::{Restore, RestoreChange, RestoreRefused};
 use crate::state::ControlState;
 use crate::versions::{Canary, VERSIONS_KEPT, Workload, WorkloadVersion, can_be_canary};
 use crate::workloads::STATES_PAUSE_SINCE;
@@ -30,6 +33,9 @@ impl Operation for RestoreChange {
     fn level(&self) -> Level {
         let needs = match self {
             RestoreChange::Name { kept, .. } => level::of_kept(kept),
+            RestoreChange::BeginPartial { names, .. } => {
+                names.values().map(level::of_kept).fold(Level(9), Level::max)
+            }
             _ => Level(4),
         };
         needs.max(Level(4))
@@ -38,14 +44,22 @@ impl Operation for RestoreChange {
     fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
         match self {
             RestoreChange::Begin { backup } => state.begin_restore(entry.index, *backup)?,
+            RestoreChange::BeginPartial { backup, names, undeployed_after } => {
+                state.begin_partial_restore(entry.index, *backup, names, *undeployed_after)?
+            }
             RestoreChange::Name { restore, name, kept } => state.note_name(*restore, name, kept)?,
             RestoreChange::End { restore } => state.end_restore(entry.index, *restore)?,
             RestoreChange::GiveUp { restore } => {
                 state.level_4.restores.of(*restore)?;
+                let secrets = state.level_4.restores.is_partial().then(|| state.level_8.secrets.clone());
                 let given_up = Arc::make_mut(&mut state.level_4.restores).under_way.take();
                 // There was no state when it began, so all that there is has come with it.
                 for name in given_up.into_iter().flat_map(|restore| restore.names.into_keys()) {
                     state.delete_state(entry.index, &name);
+                }
+                // They have not come with it, and the next try needs them.
+                if let Some(secrets) = secrets {
+                    state.level_8.secrets = secrets;
                 }
             }
         }
@@ -53,12 +67,19 @@ impl Operation for RestoreChange {
     }
 
     fn changes_access(&self) -> bool {
-        matches!(self, RestoreChange::End { .. })
+        matches!(self, RestoreChange::End { .. } | RestoreChange::BeginPartial { .. })
     }
 
     fn about(&self) -> Option<About> {
         match self {
             RestoreChange::Begin { backup } => Some(("begin to restore a backup".into(), Some(*backup))),
+            RestoreChange::BeginPartial { backup, names, .. } => {
+                let names: Vec<&str> = names.keys().map(String::as_str).collect();
+                Some((
+                    format!("replace the state of {} by that of a backup", names.join(", ")),
+                    Some(*backup),
+                ))
+            }
             RestoreChange::Name { .. } => None,
             RestoreChange::End { .. } => said("end the restore of a backup"),
             RestoreChange::GiveUp { .. } => said("give up the restore of a backup"),
@@ -68,6 +89,9 @@ impl Operation for RestoreChange {
 
 impl ControlState {
     fn begin_restore(&mut self, index: u64, backup: Digest) -> Result<(), Refused> {
+        if self.level_4.restores.is_partial() {
+            return Err(RestoreRefused::Another.into());
+        }
         if let Some(name) = self.workloads.keys().next() {
             return Err(RestoreRefused::Deployed { name: name.clone() }.into());
         }
@@ -83,20 +107,9 @@ impl ControlState {
     }
 
     fn note_name(&mut self, restore: u64, name: &str, kept: &KeptName) -> Result<(), Refused> {
-        let under_way = self.level_4.restores.of(restore)?;
-        if let KeptName::Deployed(workload) = kept {
-            if !fits(name, workload, self.founding.shard_count) {
-                return Err(RestoreRefused::Malformed { name: name.to_owned() }.into());
-            }
-            if !workload.require_labels.is_empty() {
-                let mut then = self.later.exclusions.clone();
-                for (other, kept) in &under_way.names {
-                    if let KeptName::Deployed(other_workload) = kept {
-                        then.require(other, other_workload.require_labels.clone());
-                    }
-                }
-                then.check(name, &workload.require_labels, &self.members)?;
-            }
+        self.check_name(name, kept, &self.level_4.restores.of(restore)?.names)?;
+        if self.level_4.restores.is_partial() {
+            return Err(RestoreRefused::Another.into());
         }
         if let Some(under_way) = &mut Arc::make_mut(&mut self.level_4.restores).under_way {
             under_way.names.insert(name.to_owned(), kept.clone());
@@ -104,8 +117,34 @@ impl ControlState {
         Ok(())
     }
 
+    /// Whether a name could come back beside these others.
+    pub(super) fn check_name(
+        &self,
+        name: &str,
+        kept: &KeptName,
+        others: &BTreeMap<String, KeptName>,
+    ) -> Result<(), Refused> {
+        if let KeptName::Deployed(workload) = kept {
+            if !fits(name, workload, self.founding.shard_count) {
+                return Err(RestoreRefused::Malformed { name: name.to_owned() }.into());
+            }
+            if !workload.require_labels.is_empty() {
+                let mut then = self.later.exclusions.clone();
+                for (other, kept) in others {
+                    if let KeptName::Deployed(other_workload) = kept {
+                        then.require(other, other_workload.require_labels.clone());
+                    }
+                }
+                then.check(name, &workload.require_labels, &self.members)?;
+            }
+        }
+        Ok(())
+    }
+
     fn end_restore(&mut self, index: u64, restore: u64) -> Result<(), Refused> {
-        if self.level_4.restores.ended.is_some_and(|(ended, _)| ended == restore) {
+        if self.level_4.restores.ended.is_some_and(|(ended, _)| ended == restore)
+            || self.level_4.restores.partial.ended == restore && restore > 0
+        {
             return Ok(());
         }
         let Restore { backup, names, .. } = self.level_4.restores.of(restore)?.clone();
@@ -114,6 +153,11 @@ impl ControlState {
         }
         let mut workloads = Vec::new();
         for (name, kept) in names {
+            let kept = self.with_what_runs(&name, kept);
+            if self.workloads.contains_key(&name) {
+                self.undeploy(index, &name)?;
+                self.forget_left(&name);
+            }
             let newest = self.retired.get(&name).copied().unwrap_or(0);
             let scope = kept.scope_left();
             match kept {
@@ -149,8 +193,12 @@ impl ControlState {
             }
             self.workloads.insert(name, workload);
         }
-        *Arc::make_mut(&mut self.level_4.restores) =
-            Restores { under_way: None, ended: Some((restore, backup)) };
+        let restores = Arc::make_mut(&mut self.level_4.restores);
+        match restores.is_partial() {
+            true => restores.partial.ended = restore,
+            false => restores.ended = Some((restore, backup)),
+        }
+        restores.under_way = None;
         self.tell(index, Event::BackupRestored { backup, workloads: count });
         Ok(())
     }
@@ -189,6 +237,7 @@ fn fits(name: &str, kept: &KeptWorkload, shard_count: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use shardloom_protocol::kept::LeftName;
     use shardloom_protocol::workload::{WorkloadLimits, WorkloadSpec};
     use shardloom_sharding::ids::Term;
 
@@ -294,6 +343,78 @@ mod tests {
         // Who has lost the answer asks again; a deploy counts on where the backup was.
         cluster.restore(RestoreChange::End { restore }).unwrap();
         assert_eq!(cluster.deploy("gone", 4, None), Ok(Outcome::Deployed { version: 2 }));
+    }
+
+    /// One with four versions of `w`, and `other`.
+    fn of_two() -> Cluster {
+        let mut cluster = Cluster::new();
+        cluster.0.as_mut().unwrap().later.level = Level(9);
+        for (name, component) in [("w", 5), ("w", 6), ("w", 7), ("w", 8), ("other", 9)] {
+            cluster.deploy(name, component, None).unwrap();
+        }
+        cluster
+    }
+
+    fn of_w(kept: KeptName, undeployed_after: Option<u64>) -> RestoreChange {
+        RestoreChange::BeginPartial { backup: BACKUP, names: [("w".into(), kept)].into(), undeployed_after }
+    }
+
+    /// The same, once a restore of `w` alone has begun.
+    fn partial(kept: KeptName) -> (Cluster, u64) {
+        let (mut cluster, begin) = (of_two(), of_w(kept, None));
+        cluster.restore(begin.clone()).unwrap();
+        let restore = cluster.1;
+        cluster.restore(begin).unwrap();
+        let erasures = &cluster.state().level_3.erasures;
+        assert_eq!(
+            [erasures.last("w"), erasures.last("other")],
+            [restore, 0],
+            "once, though it was begun twice"
+        );
+        (cluster, restore)
+    }
+
+    #[test]
+    fn one_name_comes_back_while_others_go_on() {
+        let (mut cluster, restore) = partial(original().state().kept_names().remove("w").unwrap());
+        let waits = Err(Refused::Restore(RestoreRefused::UnderWay));
+        assert_eq!(cluster.deploy("w", 1, None), waits);
+        assert_eq!(
+            cluster.apply(ControlCommand::SetPaused(SetPaused { name: "w".into(), paused: false })),
+            waits
+        );
+        cluster.deploy("other", 1, None).unwrap();
+        let whole = cluster.restore(RestoreChange::Begin { backup: BACKUP });
+        assert_eq!(whole, Err(Refused::Restore(RestoreRefused::Another)));
+        for _ in 0..2 {
+            cluster.restore(RestoreChange::End { restore }).unwrap();
+        }
+        let state = cluster.state();
+        assert_eq!((state.workloads["w"].current.version, state.workloads["w"].newest), (2, 4));
+        assert_eq!(state.level_6.paused, ["w".to_owned()].into());
+        let last = ["w", "other"].map(|name| state.level_4.restores.last_of(name));
+        assert_eq!(last, [Some((restore, BACKUP)), None]);
+    }
+
+    #[test]
+    fn what_is_deployed_goes_on_over_a_state_alone_if_it_finds_it() {
+        let left =
+            |shard_function| KeptName::Undeployed(LeftName { newest: 1, shard_function, key_from: None });
+        let (mut cluster, restore) = partial(left(None));
+        cluster.restore(RestoreChange::End { restore }).unwrap();
+        assert_eq!(cluster.state().workloads["w"].current.version, 4);
+        let refused = of_two().restore(of_w(left(Some(Digest([3; 32]))), None));
+        assert_eq!(refused, Err(RestoreRefused::Elsewhere { name: "w".into() }.into()));
+    }
+
+    #[test]
+    fn a_state_that_may_have_changed_since_its_undeploy_is_not_replaced() {
+        let mut cluster = of_two();
+        let since = Err(RestoreRefused::DeployedSince { name: "w".into() }.into());
+        assert_eq!(cluster.restore(of_w(KeptName::Rows, Some(4))), since);
+        cluster.0.as_mut().unwrap().undeploy(cluster.1, "w").unwrap();
+        assert_eq!(cluster.restore(of_w(KeptName::Rows, Some(3))), since);
+        cluster.restore(of_w(KeptName::Rows, Some(4))).unwrap();
     }
 
     #[test]

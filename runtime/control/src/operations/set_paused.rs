@@ -27,6 +27,7 @@ impl Operation for SetPaused {
         if !state.workloads.contains_key(name) {
             return Err(Refused::UnknownWorkload { name: name.clone() });
         }
+        state.level_4.restores.may_deploy(name)?;
         let set = &mut state.level_6.paused;
         let is_new = if *paused { set.insert(name.clone()) } else { set.remove(name) };
         if is_new {

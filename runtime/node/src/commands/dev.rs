@@ -1,5 +1,6 @@
 //! `shardloom dev`: a whole cluster in this process, on loopback, to try things on.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -53,6 +54,9 @@ pub(super) struct Dev {
     /// How many shards a new cluster gets.
     #[arg(long, value_name = "N", default_value_t = 1024)]
     shards: u32,
+    /// Take clients at all addresses of the machine, by plain HTTP: 0.0.0.0 or ::. For a container, or a phone.
+    #[arg(long, value_name = "IP", value_parser = every_address)]
+    listen: Option<IpAddr>,
     /// Build and deploy this directory, and do so again whenever its source changes.
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = ".")]
     watch: Option<PathBuf>,
@@ -108,7 +112,7 @@ impl Dev {
         for index in old.iter().copied() {
             let bootstrap = Bootstrap { shards: self.shards, ..Bootstrap::default() };
             let config = NodeConfig { bootstrap: (index == 1).then_some(bootstrap), ..home.config(index) };
-            cluster.start(index, config);
+            cluster.start(index, self.opened(config));
         }
 
         let token = cluster.wait("the first node's admin token", |_| {
@@ -129,7 +133,7 @@ impl Dev {
             let join_token = client.ask(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), QUICK)?.value.token;
             let addresses = old.iter().map(|index| home.config(*index).peer_address()).collect();
             let join = Join { addresses, token: join_token };
-            cluster.start(index, NodeConfig { join: Some(join), ..home.config(index) });
+            cluster.start(index, self.opened(NodeConfig { join: Some(join), ..home.config(index) }));
         }
         let status = cluster.wait("all nodes and shards", |running| {
             // Each is asked itself: a member counts as live for a moment before it takes part.
@@ -141,6 +145,16 @@ impl Dev {
         let servers: Vec<String> = status.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         Credentials::of_user()?.remember(&status.cluster_id, &servers, token)?;
         Ok((status, client))
+    }
+
+    /// The same node for clients beyond this machine, if that is wanted. Commands still find it on loopback.
+    fn opened(&self, mut config: NodeConfig) -> NodeConfig {
+        if let Some(ip) = self.listen {
+            config.advertise.http = Some(config.http_address());
+            config.listen.http.set_ip(ip);
+            config.listen.insecure_http = true;
+        }
+        config
     }
 
     fn described(&self, status: &Status, home: &Home<'_>, data: &Path, nodes: usize) -> String {
@@ -160,6 +174,10 @@ impl Dev {
         text.push_str(&format!("{kept} {}\n", data.display()));
         text
     }
+}
+
+fn every_address(text: &str) -> Result<IpAddr, &'static str> {
+    text.parse().ok().filter(IpAddr::is_unspecified).ok_or("give 0.0.0.0, or :: for IPv6 as well")
 }
 
 /// Whether the process is to outlive its terminal, as under `nohup`.

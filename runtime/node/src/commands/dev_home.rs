@@ -98,6 +98,7 @@ impl<'a> Home<'a> {
         config.listen = self.listen(index);
         config.timings.shutdown_ms = SHUTDOWN_MS;
         config.timings.drain_ms = 0;
+        config.http.loopback_grants = true;
         config
     }
 

@@ -2,8 +2,10 @@
 
 mod dev;
 mod dev_home;
+mod health;
 mod node;
 mod node_config;
+mod node_environment;
 mod repair;
 
 use std::process::ExitCode;
@@ -28,6 +30,7 @@ struct Cli {
 enum Command {
     Dev(dev::Dev),
     Node(node::Node),
+    Health(health::Health),
     #[command(flatten)]
     Client(Box<Client>),
     Repair(repair::Repair),
@@ -47,6 +50,7 @@ pub fn run() -> ExitCode {
     let done = match command {
         Command::Dev(dev) => dev.run(&global),
         Command::Node(node) => node.run(&global),
+        Command::Health(health) => health.run(&global),
         Command::Repair(repair) => repair.run(&global),
         Command::Client(command) => run_client(*command, &global),
         Command::Compile => return shardloom_host::compile_child_main(),

@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
-use shardloom_api::text::saved;
+use shardloom_api::text::{look_alike, saved};
 use shardloom_cli::members::Member;
 use shardloom_cli::{Global, descriptors};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use toml::{Table, Value};
 
-use super::node_config;
+use super::{node_config, node_environment};
 use crate::server::config::{GOSSIP_PORT, NodeConfig, PEER_PORT};
 use crate::{log, machine, server};
 
@@ -188,6 +188,9 @@ struct AddressFlags {
     /// An origin (https://shop.example) whose pages may call workloads from browsers; * for all. May be repeated.
     #[arg(long, env = "SHARDLOOM_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
     origin: Vec<String>,
+    /// Log a line for each request of a client: who, what, its status, how long it took.
+    #[arg(long, env = "SHARDLOOM_ACCESS_LOG")]
+    access_log: bool,
     /// Where people find the page, by a proxy or a name of its own: https://admin.example
     #[arg(long, env = "SHARDLOOM_ADMIN_URL", value_name = "URL")]
     admin_url: Option<String>,
@@ -202,6 +205,7 @@ enum LogFormatFlag {
 impl Flags {
     /// Lays the flags over the file and reads the result as one configuration.
     fn into_config(self) -> anyhow::Result<NodeConfig> {
+        node_environment::check()?;
         let mut table = match &self.config {
             Some(path) => read_file(path)?,
             None => Table::new(),
@@ -306,6 +310,7 @@ impl Flags {
         };
         put("http.trusted_proxies", list(&addresses.trusted_proxy))?;
         put("http.origins", list(&addresses.origin))?;
+        put("http.access_log", addresses.access_log.then(|| true.into()))?;
         put("http.admin_url", addresses.admin_url.clone().map(Value::from))?;
 
         put("traces.collector", self.traces.clone().map(Value::from))?;
@@ -314,7 +319,7 @@ impl Flags {
             LogFormatFlag::Json => "json",
         });
         put("log_format", format.map(Value::from))?;
-        for setting in &self.set {
+        for setting in node_environment::settings().iter().chain(&self.set) {
             let (at, value) = setting.split_once('=').context("--set is given as SECTION.NAME=VALUE")?;
             // What is no TOML value (a word without quotes) is taken as text.
             let value = value.parse::<Value>().unwrap_or_else(|_| Value::from(value));
@@ -342,13 +347,14 @@ fn put(table: &mut Table, at: &str, value: Value) -> anyhow::Result<()> {
     }
 }
 
-fn read_file(path: &Path) -> anyhow::Result<Table> {
+pub(super) fn read_file(path: &Path) -> anyhow::Result<Table> {
     let shown = || path.display().to_string();
     let bytes = std::fs::metadata(path).with_context(shown)?.len();
     if bytes > FILE_BYTES_MAX {
         bail!("{} has {bytes} bytes: that is no configuration", path.display());
     }
-    saved(&std::fs::read(path).with_context(shown)?).with_context(shown)?.parse().with_context(shown)
+    let text = saved(&std::fs::read(path).with_context(shown)?).with_context(shown)?;
+    text.parse().with_context(|| format!("{}{}", path.display(), look_alike(&text)))
 }
 
 /// How long threads may take to let go once a node has ended: nothing that they still do counts.

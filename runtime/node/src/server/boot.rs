@@ -1,6 +1,6 @@
 //! One node from its start to its end: the cluster below, the host beside, the server above.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +36,7 @@ use super::dating;
 use super::disk_and_net::DiskAndNet;
 use super::endings::Endings;
 use super::fabric::Fabric;
+use super::failure_file::FailureFile;
 use super::http::connection::Carrier;
 use super::http::early;
 use super::http::listener::PlainListener;
@@ -58,6 +59,8 @@ use shardloom_cli::credentials::{Credentials, bare_token};
 const ADMIN_TOKEN_FILE: &str = "admin.token";
 /// The file that says when things happened, in the data directory of each node.
 const MOMENTS_FILE: &str = "moments";
+/// The file with the newest failures of calls, in the data directory of each node.
+const FAILURES_FILE: &str = "failures";
 /// The file with the keys of secrets, in the data directory of each node.
 const SECRET_KEYS_FILE: &str = "secrets.keys";
 
@@ -80,8 +83,11 @@ pub fn runtime(limits: &Limits) -> anyhow::Result<CallRuntime> {
 ///
 /// # Errors
 /// If the node cannot start, or must end because a promise could no longer be kept.
-pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), anyhow::Error> {
+pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<(), anyhow::Error> {
     config.validate()?;
+    if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_err() {
+        config.listen.do_without_ipv6();
+    }
     for (broken, what) in BROKEN {
         if broken {
             tracing::error!(
@@ -101,7 +107,7 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
     let Some(Some(starting)) = shutdown.run_until_cancelled(Box::pin(starting)).await else {
         return Ok(());
     };
-    let mut cluster = starting?;
+    let (mut cluster, discovered) = starting?;
     early.close.cancel();
     let handle = cluster.handle();
     tracing::info!(node = %handle.me(), cluster = %handle.cluster(), http = %config.http_address(), "the node takes part");
@@ -119,12 +125,21 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
     let _ = server.http.set(config.http.clone());
     let routes = Router::new().fallback_service(routes::for_clients(&server));
     server.moments.open(config.data.join(MOMENTS_FILE));
+    let failures = FailureFile::open(config.data.join(FAILURES_FILE), Arc::clone(server.guests.lines()));
+    server.guests.outgoing().allow_loopback(config.http.loopback_grants);
     let keys = config.data.join(SECRET_KEYS_FILE);
     server.guests.secrets().keys().open(keys.clone()).with_context(|| keys.display().to_string())?;
-    server.router.records.traces.begin(&config.traces, fabric.view().this_node)?;
+    server.router.records.traces.begin(
+        &config.traces,
+        fabric.view().this_node,
+        metrics.spans_dropped.clone(),
+    )?;
     cluster.serve(Arc::new(Answering { server: server.clone(), threads: CallThreads::current() }));
     let mut tasks = JoinSet::new();
     tasks.spawn(early.hand_on(routes));
+    if let Some(discovered) = discovered {
+        tasks.spawn(async move { discovered.meeting.places.stay().await });
+    }
     let serving = server.clone();
     match config.listen.https() {
         None => {
@@ -136,6 +151,7 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
         }
     }
     meet_people(&config, &server, &mut tasks).await?;
+    tasks.spawn(failures.clone().follow());
     tasks.spawn(chores::run(server.clone()));
     let (making, data) = (server.clone(), config.data.clone());
     tasks.spawn(async move { rescue_token::make(&making, &data).await });
@@ -156,6 +172,7 @@ pub async fn run(config: NodeConfig, shutdown: CancellationToken) -> Result<(), 
         return Err(error.into());
     }
     end(&config, &server, cluster, tasks).await;
+    failures.write().await;
     Ok(())
 }
 
@@ -237,7 +254,7 @@ async fn end(config: &NodeConfig, server: &Arc<NodeServer>, cluster: Cluster, mu
     tracing::info!("ended");
 }
 
-async fn start_cluster(config: &NodeConfig) -> anyhow::Result<Cluster> {
+async fn start_cluster(config: &NodeConfig) -> anyhow::Result<(Cluster, Option<Discovered>)> {
     let discovered = Discovered::of(config).await?;
     if let Some(discovered) = discovered.as_ref().filter(|_| !config.data.join("gossip.db").exists()) {
         write_admin_token(&config.data, discovered.admin_token.clone())?;
@@ -303,7 +320,7 @@ async fn start_cluster(config: &NodeConfig) -> anyhow::Result<Cluster> {
         // It was made for a cluster that there will never be.
         let _ = std::fs::remove_file(config.data.join(ADMIN_TOKEN_FILE));
     }
-    Ok(started?)
+    Ok((started?, discovered))
 }
 
 fn beginning(config: &NodeConfig) -> anyhow::Result<Beginning> {

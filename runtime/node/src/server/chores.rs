@@ -46,6 +46,7 @@ pub async fn run(server: Arc<NodeServer>) {
             unnamed_components::remove_all(&server),
             secret_changes::follow(&server),
             token_ends::revoke(&server),
+            server.router.detours.try_again(&*server.fabric),
             admission::tell(&server.admission, &*server.fabric),
             timers::clock::follow(&server),
             timers::firing::run(&server),
@@ -55,14 +56,18 @@ pub async fn run(server: Arc<NodeServer>) {
     let _ = server.closing().run_until_cancelled(Box::pin(chores)).await;
 }
 
-/// Drops shard tasks as soon as the view says that they are not this node's any more.
+/// Drops shard tasks as soon as the view says that they are not this node's any more, and what is counted of workloads that are gone.
 async fn follow(server: &NodeServer) {
     let mut changed = server.fabric.changed();
     loop {
+        let view = server.fabric.view();
         if let Some(slots) = server.router.started_slots() {
-            slots.follow(&server.fabric.view());
-            server.router.version_counts.follow(&server.fabric.view());
+            slots.follow(&view);
+            server.router.version_counts.follow(&view);
         }
+        server.metrics.workloads.follow(view.workloads.keys());
+        server.router.records.failures.retain(|name| view.workloads.contains_key(name));
+        drop(view);
         if changed.changed().await.is_err() {
             return;
         }

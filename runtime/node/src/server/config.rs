@@ -4,7 +4,7 @@
 //! that passed [`NodeConfig::validate`] is complete: nothing below re-checks it.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
@@ -117,6 +117,15 @@ impl Listen {
     pub fn admin(&self) -> SocketAddr {
         // Any other number may be the HTTP port of a second node on the machine.
         self.admin.unwrap_or_else(|| SocketAddr::new(self.http.ip(), self.peer.port()))
+    }
+
+    /// `[::]` stands for every address. A kernel without IPv6 refuses it: there that is `0.0.0.0`.
+    pub(super) fn do_without_ipv6(&mut self) {
+        for address in [&mut self.http, &mut self.peer, &mut self.gossip].into_iter().chain(&mut self.admin) {
+            if address.ip() == Ipv6Addr::UNSPECIFIED {
+                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+            }
+        }
     }
 
     /// Certificate and key files, where HTTPS was asked for.
@@ -237,6 +246,10 @@ pub struct HttpConfig {
     pub origins: Vec<String>,
     /// Where people find the page, by a proxy or by a name of its own: `https://admin.example`.
     pub admin_url: Option<String>,
+    /// Whether each request at the address for clients has a line in the node's log.
+    pub access_log: bool,
+    /// Whether a grant may lead components to this machine's loopback addresses, but for the cluster's own ports: for development.
+    pub loopback_grants: bool,
 }
 
 impl HttpConfig {
@@ -376,6 +389,15 @@ fn check_places(places: &[String]) -> Result<(), ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_ipv6_every_address_is_every_one_of_ipv4() {
+        let at = |text: &str| text.parse::<SocketAddr>().unwrap();
+        let (http, admin, peer) = (at("[::]:1"), Some(at("[::]:2")), at("[::1]:3"));
+        let mut listen = Listen { http, admin, peer, ..Listen::default() };
+        listen.do_without_ipv6();
+        assert_eq!([listen.http, listen.admin(), listen.peer], [at("0.0.0.0:1"), at("0.0.0.0:2"), peer]);
+    }
 
     #[test]
     fn defaults_are_valid() {

@@ -6,11 +6,15 @@ use futures::future::join_all;
 use shardloom_api::workloads::Difference;
 use shardloom_cluster::clock;
 use shardloom_control::operations::{ChangeVersion, Note};
-use shardloom_control::{ControlCommand, Labels, Outcome, RestoreRefused, VersionChange, can_be_canary};
+use shardloom_control::{
+    ControlCommand, Labels, Level, Outcome, RestoreRefused, VersionChange, can_be_canary,
+};
 use shardloom_host as host;
 use shardloom_host::{
-    Admitted, World, has_calendar, has_values_expire, missing, outgoing_http, sends_messages, sets_timers,
+    Admitted, World, erases_objects, has_calendar, has_values_expire, missing, outgoing_http, sends_messages,
+    sets_timers,
 };
+use shardloom_objects::rows::ERASED_SINCE;
 use shardloom_protocol::admission::HostName;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
@@ -45,8 +49,10 @@ const GRANTS_MAX: usize = 64;
 /// A deploy that has taken effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deployed {
-    /// The new version.
+    /// The new version; where that is unchanged, the one that runs.
     pub version: u64,
+    /// Whether the very same ran already.
+    pub is_unchanged: bool,
     /// The nodes that had compiled and tried it before.
     pub confirmed_by: Vec<NodeId>,
     /// What it has changed; none where nothing was deployed under the name.
@@ -100,12 +106,16 @@ pub async fn deploy(
         return Err(Problem::new(Code::BadRequest, detail));
     }
     let waits = |refused: RestoreRefused| Problem::new(Code::Refused, refused.to_string());
-    server.fabric.view().restores.may_deploy().map_err(waits)?;
+    server.fabric.view().restores.may_deploy(name).map_err(waits)?;
     let _under_way = server.changes.begin(Change::Deploy, name).await?;
     let view = server.fabric.view();
     let current = view.workloads.get(name);
-    fits_beside(name, current.map(|current| &**current), &spec, reach)?;
     let none = Labels::new();
+    let has_labels = *view.required_labels.get(name).unwrap_or(&none) == labels;
+    let same = current.and_then(|current| same_version(current, (&spec, has_labels), reach));
+    if same.is_none() {
+        fits_beside(name, current.map(|current| &**current), &spec, reach)?;
+    }
     let before = current.map(|current| (&current.spec, view.required_labels.get(name).unwrap_or(&none)));
     by.may_ask(before, (&spec, &labels))?;
     labels_of_nodes::has_owner(&view, name, &labels)?;
@@ -114,6 +124,10 @@ pub async fn deploy(
     let Tried { by: confirmed_by, notes } = try_everywhere(server, name, &spec).await?;
     // The control log takes the deploy only if this is what is current still.
     let against = current.map(|current| against(&view, current, &spec, reach, &labels));
+    if let Some(version) = same {
+        confirm_unchanged(server, by, name, (version, base)).await?;
+        return Ok(Deployed { version, is_unchanged: true, confirmed_by, against, notes });
+    }
 
     let command = match reach {
         Reach::All => {
@@ -127,9 +141,39 @@ pub async fn deploy(
         }
     };
     match write_everywhere(server, by, command).await?.outcome {
-        Outcome::Deployed { version } => Ok(Deployed { version, confirmed_by, against, notes }),
+        Outcome::Deployed { version } => {
+            Ok(Deployed { version, is_unchanged: false, confirmed_by, against, notes })
+        }
         other => Err(Problem::new(Code::Internal, format!("deployed, but got {other:?}"))),
     }
+}
+
+/// The version that runs already as a deploy wants it, if one does: pipelines deploy the same again, and must not push out
+/// the versions that a rollback goes to.
+fn same_version(current: &Workload, (spec, has_labels): (&WorkloadSpec, bool), reach: Reach) -> Option<u64> {
+    let runs = match (&current.canary, reach) {
+        (None, Reach::All) if has_labels => current,
+        (Some(canary), Reach::Canary(share)) if canary.share == share => &canary.workload,
+        _ => return None,
+    };
+    (runs.spec == *spec).then_some(runs.version)
+}
+
+/// Notes a deploy that changes nothing. By that entry this node knows that it has missed no other deploy.
+async fn confirm_unchanged(
+    server: &NodeServer,
+    by: &AllowedAct,
+    name: &str,
+    (version, activation): (u64, u64),
+) -> Result<(), Problem> {
+    let note =
+        Note { what: format!("deploy {name}, the same as version {version}"), digest: None, refused: None };
+    let index = write_everywhere(server, by, ControlCommand::Note(note)).await?.index;
+    let view = server.fabric.view();
+    if view.applied >= index && view.workloads.get(name).is_some_and(|now| now.activation == activation) {
+        return Ok(());
+    }
+    Err(Problem::new(Code::DeployConflict, format!("{name} was changed meanwhile: look at what is deployed")))
 }
 
 fn against(view: &View, current: &Workload, spec: &WorkloadSpec, reach: Reach, labels: &Labels) -> Against {
@@ -276,6 +320,10 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
         let level = if has_calendar(&imports) { CALENDAR_SINCE } else { TIMERS_SINCE };
         let is_reached = build_survey::reaches(server, level).await;
         is_reached.map_err(|words| Problem::new(Code::Refused, format!("{name} sets timers: {words}")))?;
+    }
+    if erases_objects(&imports) {
+        let is_reached = build_survey::reaches(server, Level(ERASED_SINCE)).await;
+        is_reached.map_err(|words| Problem::new(Code::Refused, format!("{name} erases objects: {words}")))?;
     }
     if sends_messages(&imports) || has_values_expire(&imports) {
         let is_reached = build_survey::reaches(server, MESSAGES_SINCE).await;

@@ -1,15 +1,15 @@
-//! What the guests of this node have said: the newest lines are kept in memory, and those to come can be followed.
+//! What the guests of this node have said, and what it says of their failures: the newest lines are kept in memory, and those to come can be followed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use serde::Serialize;
-use shardloom_host::{CallError, GuestLine, GuestTrap, LogLevel, LogSink};
+use shardloom_host::{GuestLine, LogLevel, LogSink};
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::broadcast;
 
 use shardloom_api::calendar::now_unix_ms;
+use shardloom_api::logs::{Failure, LogLine};
 use shardloom_api::text::in_one_line;
 
 /// Lines that a node keeps: enough to see what led to a failure.
@@ -21,40 +21,20 @@ const LINE_BYTES: usize = KEPT_BYTES_MAX / KEPT_MAX;
 /// Lines that one who follows may be behind before it misses some.
 const BEHIND_MAX: usize = 1_024;
 
-/// What groups the lines that say that a guest has trapped.
-const TRAP: &str = "trap";
-
-/// One line.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Line {
-    /// When it was said, in milliseconds since 1970 by the node's own clock: for people, who compare it with other logs.
-    pub at_ms: u64,
-    /// The workload.
-    pub workload: Arc<str>,
-    /// The shard whose instance said it.
-    pub shard: ShardId,
-    /// How much it matters.
-    pub level: &'static str,
-    /// Any text that groups lines; `stdout` and `stderr` for what was printed; `trap`, `timeout` and `limit` for what the node says of a call that it has ended.
-    pub context: String,
-    /// The text.
-    pub message: String,
-    /// Lines that were dropped before it, since the guest was over its rate.
-    pub dropped: u64,
-}
-
 #[derive(Debug, Default)]
 struct Kept {
-    lines: VecDeque<Arc<Line>>,
+    lines: VecDeque<Arc<LogLine>>,
     bytes: usize,
-    /// What the lines of each workload count for, traps apart: whoever says much loses its own lines, and its traps last.
-    shares: BTreeMap<(Arc<str>, bool), usize>,
+    /// What the lines of each workload count for, failures apart: whoever says much loses its own lines, and its failures last.
+    shares: BTreeMap<(String, bool), usize>,
+    have_failures_changed: bool,
 }
 
 impl Kept {
-    fn add(&mut self, line: &Arc<Line>) {
-        self.bytes += line.bytes();
-        *self.shares.entry(line.share()).or_default() += LINE_BYTES + line.bytes();
+    fn add(&mut self, line: &Arc<LogLine>) {
+        self.have_failures_changed |= line.failure.is_some();
+        self.bytes += bytes(line);
+        *self.shares.entry(share(line)).or_default() += LINE_BYTES + bytes(line);
         self.lines.push_back(Arc::clone(line));
         while self.lines.len() > KEPT_MAX || self.bytes > KEPT_BYTES_MAX {
             self.drop_oldest_of_largest();
@@ -62,13 +42,28 @@ impl Kept {
     }
 
     fn drop_oldest_of_largest(&mut self) {
-        let largest = self.shares.iter().max_by_key(|(_, bytes)| **bytes).map(|(share, _)| share.clone());
-        let place = self.lines.iter().position(|line| Some(line.share()) == largest);
+        let largest = self.shares.iter().max_by_key(|(_, bytes)| **bytes);
+        let largest = largest.map(|((workload, are_failures), _)| (workload, *are_failures));
+        let place =
+            self.lines.iter().position(|line| Some((&line.workload, line.failure.is_some())) == largest);
         // The share of a line that is there is there as well.
-        let Some(line) = self.lines.remove(place.unwrap_or(0)) else { return };
-        self.bytes -= line.bytes();
-        if let Entry::Occupied(mut left) = self.shares.entry(line.share()) {
-            *left.get_mut() -= LINE_BYTES + line.bytes();
+        self.remove(place.unwrap_or(0));
+    }
+
+    fn forget_failures(&mut self, is_meant: impl Fn(&LogLine, &Failure) -> bool) {
+        let is_meant =
+            |line: &Arc<LogLine>| line.failure.as_ref().is_some_and(|failure| is_meant(line, failure));
+        while let Some(place) = self.lines.iter().position(is_meant) {
+            self.remove(place);
+        }
+    }
+
+    fn remove(&mut self, place: usize) {
+        let Some(line) = self.lines.remove(place) else { return };
+        self.have_failures_changed |= line.failure.is_some();
+        self.bytes -= bytes(&line);
+        if let Entry::Occupied(mut left) = self.shares.entry(share(&line)) {
+            *left.get_mut() -= LINE_BYTES + bytes(&line);
             if *left.get() == 0 {
                 left.remove();
             }
@@ -80,7 +75,7 @@ impl Kept {
 #[derive(Debug)]
 pub struct GuestLines {
     kept: Mutex<Kept>,
-    coming: broadcast::Sender<Arc<Line>>,
+    coming: broadcast::Sender<Arc<LogLine>>,
 }
 
 impl Default for GuestLines {
@@ -95,56 +90,56 @@ impl GuestLines {
         let (lines, workload): (_, Arc<str>) = (Arc::clone(self), Arc::from(workload));
         LogSink::new(move |line: GuestLine<'_>| {
             trace(&workload, shard, &line);
-            lines.take(Line {
+            lines.take(LogLine {
                 at_ms: now_unix_ms(),
-                workload: Arc::clone(&workload),
-                shard,
-                level: name(line.level),
+                workload: workload.to_string(),
+                shard: shard.0,
+                level: name(line.level).to_owned(),
                 context: line.context.to_owned(),
                 message: line.message.to_owned(),
                 dropped: line.dropped,
+                ..LogLine::default()
             });
         })
     }
 
-    /// Notes that a call has ended in its midst, where that is the guest's doing: who looks at its lines wants to know where they end, and why.
-    /// Gives the words by which the line is found.
-    pub fn stopped(&self, workload: &str, shard: ShardId, error: &CallError) -> Option<String> {
-        let (context, backtrace) = match error {
-            CallError::Trap(GuestTrap { backtrace, .. }) => (TRAP, backtrace.as_str()),
-            CallError::Timeout(_) => ("timeout", ""),
-            CallError::Limit(_) => ("limit", ""),
-            _ => return None,
-        };
-        let id = format!("{:08x}", rand::random::<u32>());
-        tracing::warn!(workload, %shard, id, reason = %error, backtrace, "a call of a guest was ended");
-        self.take(Line {
-            at_ms: now_unix_ms(),
-            workload: Arc::from(workload),
-            shard,
-            level: name(LogLevel::Error),
-            context: context.to_owned(),
-            message: format!("call {id}: {error}\n{}", telling(backtrace)).trim_end().to_owned(),
-            dropped: 0,
-        });
-        Some(format!("`shardloom logs {workload} --containing {id}`"))
-    }
-
-    fn take(&self, line: Line) {
+    /// Keeps a line, and passes it to those who follow.
+    pub fn take(&self, line: LogLine) {
         let line = Arc::new(line);
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept();
         kept.add(&line);
         // Nobody may be following. Under the lock: who begins to follow misses no line and gets none twice.
         let _ = self.coming.send(line);
+    }
+
+    /// Forgets the failures of a key.
+    pub fn forget(&self, workload: &str, key: &str) {
+        self.kept().forget_failures(|line, failure| {
+            line.workload == workload && failure.key.as_deref() == Some(key)
+        });
+    }
+
+    /// Forgets those from before a time, in milliseconds since 1970.
+    pub fn forget_failures_before(&self, time: u64) {
+        self.kept().forget_failures(|line, _| line.at_ms < time);
+    }
+
+    /// Whether the lines about failures are others than when this was last asked.
+    pub fn have_failures_changed(&self) -> bool {
+        std::mem::take(&mut self.kept().have_failures_changed)
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Kept> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The newest lines, at most so many of those that are wanted, oldest first; and all that come after them.
     pub fn follow(
         &self,
         most: usize,
-        wanted: impl Fn(&Line) -> bool,
-    ) -> (Vec<Arc<Line>>, broadcast::Receiver<Arc<Line>>) {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        wanted: impl Fn(&LogLine) -> bool,
+    ) -> (Vec<Arc<LogLine>>, broadcast::Receiver<Arc<LogLine>>) {
+        let kept = self.kept();
         let mut newest: Vec<_> =
             kept.lines.iter().rev().filter(|line| wanted(line)).take(most).cloned().collect();
         newest.reverse();
@@ -152,15 +147,14 @@ impl GuestLines {
     }
 }
 
-impl Line {
-    fn bytes(&self) -> usize {
-        self.context.len() + self.message.len()
-    }
+fn bytes(line: &LogLine) -> usize {
+    let key = line.failure.as_ref().and_then(|failure| failure.key.as_ref());
+    line.context.len() + line.message.len() + key.map_or(0, String::len)
+}
 
-    /// With which others it shares its room.
-    fn share(&self) -> (Arc<str>, bool) {
-        (Arc::clone(&self.workload), self.context == TRAP)
-    }
+/// With which others a line shares its room.
+fn share(line: &LogLine) -> (String, bool) {
+    (line.workload.clone(), line.failure.is_some())
 }
 
 fn name(level: LogLevel) -> &'static str {
@@ -201,7 +195,7 @@ fn trace(workload: &str, shard: ShardId, line: &GuestLine<'_>) {
 const INTERPRETERS: [&str; 3] = ["componentize_py_runtime.wasm!", "libpython", "libc.so!"];
 
 /// A guest's stack without the frames that tell nobody anything; nothing where none is left but the call itself.
-fn telling(backtrace: &str) -> String {
+pub fn telling(backtrace: &str) -> String {
     let is_frame = |line: &&str| line.contains(" - ") && line.contains('!');
     let tells = |line: &&str| {
         !line.contains("!<wasm function ") && !INTERPRETERS.iter().any(|module| line.contains(module))
@@ -217,16 +211,8 @@ fn telling(backtrace: &str) -> String {
 mod tests {
     use super::*;
 
-    fn line(message: &str) -> Line {
-        Line {
-            at_ms: 1,
-            workload: "w".into(),
-            shard: ShardId(1),
-            level: "info",
-            context: String::new(),
-            message: message.to_owned(),
-            dropped: 0,
-        }
+    fn line(message: &str) -> LogLine {
+        LogLine { workload: "w".into(), message: message.to_owned(), ..LogLine::default() }
     }
 
     #[test]
@@ -259,12 +245,12 @@ mod tests {
     #[test]
     fn whoever_says_much_pushes_out_nobody_elses_lines_and_no_trap() {
         let lines = GuestLines::default();
-        lines.take(Line { workload: "quiet".into(), ..line("once") });
-        lines.take(Line { context: TRAP.to_owned(), ..line("trapped") });
+        lines.take(LogLine { workload: "quiet".into(), ..line("once") });
+        lines.take(LogLine { failure: Some(Failure::default()), ..line("trapped") });
         (0..3 * KEPT_MAX).for_each(|number| lines.take(line(&"x".repeat(number))));
         let kept = lines.follow(usize::MAX, |_| true).0;
         assert!(
-            kept.len() <= KEPT_MAX && kept.iter().map(|line| line.bytes()).sum::<usize>() <= KEPT_BYTES_MAX
+            kept.len() <= KEPT_MAX && kept.iter().map(|line| bytes(line)).sum::<usize>() <= KEPT_BYTES_MAX
         );
         let first: Vec<_> = kept.iter().take(2).map(|line| &line.message[..]).collect();
         assert_eq!(first, ["once", "trapped"]);

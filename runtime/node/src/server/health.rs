@@ -93,7 +93,7 @@ fn unavailable(view: &View) -> Option<String> {
     (lost > 0).then(|| {
         format!(
             "{lost} of {} shards are not served: too few of the nodes that hold them can be reached, or hold them whole. Start those that are \
-             down. If some are gone for good, remove them (`shardloom node remove ID --force`), then look at `shardloom repair shards`",
+             down. `shardloom repair shards` shows which, and changes nothing. Remove no node whose disk may come back: it can have the last copy",
             view.shard_count()
         )
     })

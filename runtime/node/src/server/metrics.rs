@@ -1,7 +1,6 @@
 //! What Prometheus reads: how long calls take, how full the queues are, how long elections and hand-overs last.
 
 use std::fmt::Write;
-use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -12,25 +11,14 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 use shardloom_protocol::waits::Wait;
 
+use super::workload_metrics::WorkloadMetrics;
 use crate::log;
 
-/// Upper bounds of the call histogram's buckets, in seconds: a warm call takes microseconds, a hand-over about a second.
-const CALL_BUCKETS_S: [f64; 14] =
-    [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
 /// Upper bounds of the buckets of elections, hand-overs and reshardings, in seconds: tens of milliseconds to seconds.
 const CHANGE_BUCKETS_S: [f64; 10] = [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 15.0];
 
 /// Upper bounds of the buckets of how late timers fire, in seconds: at once, or after an outage.
 const TIMER_BUCKETS_S: [f64; 12] = [0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 3.0, 10.0, 60.0, 3600.0];
-
-/// Which calls a series counts. Only deployed workloads get a series: callers cannot make any.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct CallLabels {
-    /// The workload's name.
-    pub workload: String,
-    /// `ok`, or the code of the error.
-    pub outcome: &'static str,
-}
 
 /// What messages wait for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -42,8 +30,10 @@ struct WaitLabels {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    /// Time from taking a call to its answer, by workload and outcome, on the node that the client spoke to.
-    pub calls: Family<CallLabels, Histogram, fn() -> Histogram>,
+    /// Those of each workload.
+    pub workloads: WorkloadMetrics,
+    /// Spans of traces that have not reached their collector.
+    pub spans_dropped: Counter,
     /// Calls that this node has taken and not answered.
     pub calls_in_flight: Gauge,
     /// Calls that wait here for their shard to be served.
@@ -121,7 +111,8 @@ impl Metrics {
     pub fn new() -> Metrics {
         let mut registry = Registry::with_prefix("shardloom");
         let metrics = Metrics {
-            calls: Family::new_with_constructor(|| Histogram::new(CALL_BUCKETS_S)),
+            workloads: WorkloadMetrics::registered(&mut registry),
+            spans_dropped: Counter::default(),
             calls_in_flight: Gauge::default(),
             calls_waiting: Gauge::default(),
             calls_waited: Counter::default(),
@@ -144,7 +135,6 @@ impl Metrics {
             registry: Registry::default(),
         };
         let seconds = Unit::Seconds;
-        registry.register_with_unit("call", "Time to answer a call", seconds.clone(), metrics.calls.clone());
         registry.register("calls_in_flight", "Calls taken and not answered", metrics.calls_in_flight.clone());
         registry.register("calls_waiting", "Calls that wait for their shard", metrics.calls_waiting.clone());
         registry.register("calls_waited", "Calls that had to wait", metrics.calls_waited.clone());
@@ -180,18 +170,17 @@ impl Metrics {
         }
         metrics.moves.register(&mut registry);
         registry.register("log_lines_dropped", "Log lines that nobody read in time", log::dropped());
+        registry.register(
+            "spans_dropped",
+            "Spans that did not reach their collector",
+            metrics.spans_dropped.clone(),
+        );
         Metrics { registry, ..metrics }
     }
 
     /// Lets other parts of the node add their own metrics before the server starts.
     pub fn registry_mut(&mut self) -> &mut Registry {
         &mut self.registry
-    }
-
-    /// Notes one answered call.
-    pub fn observe_call(&self, workload: &str, outcome: &'static str, took: Duration) {
-        let labels = CallLabels { workload: workload.to_owned(), outcome };
-        self.calls.get_or_create(&labels).observe(took.as_secs_f64());
     }
 
     /// Notes what each of the channels waits for on which nothing arrives.
@@ -226,7 +215,7 @@ mod tests {
     #[test]
     fn an_observed_call_shows_with_its_workload_and_outcome() {
         let metrics = Metrics::new();
-        metrics.observe_call("w", "ok", Duration::from_millis(2));
+        metrics.workloads.observe_call("w", "ok", std::time::Duration::from_millis(2));
         let text = metrics.to_text();
         assert!(
             text.contains(r#"shardloom_call_seconds_bucket{le="0.0025",workload="w",outcome="ok"} 1"#),

@@ -124,7 +124,7 @@ impl NamedFrozen {
         if owner == namespace {
             return Some(row);
         }
-        Some(StateRow { key: state_key(owner, &key), value: row.value.clone() })
+        Some(StateRow::of(owner, &key, row.value.clone()))
     }
 
     /// The key under which the row is that has this one by name.
@@ -132,7 +132,7 @@ impl NamedFrozen {
         let row = StateRow { key, value: Bytes::new() };
         let placed = row.split_key().ok().and_then(|(name, key)| match self.erasures.namespace(name) {
             Cow::Borrowed(_) => None,
-            Cow::Owned(namespace) => Some(state_key(&namespace, &key)),
+            Cow::Owned(namespace) => Some(StateRow::of(&namespace, &key, Bytes::new()).key),
         });
         placed.unwrap_or(row.key)
     }
@@ -162,11 +162,4 @@ impl FrozenShard for NamedFrozen {
         }
         .boxed()
     }
-}
-
-/// As [`StateRow::key`] is made.
-fn state_key(workload: &str, key: &[u8]) -> Bytes {
-    // A name has 128 bytes at most, and an index 20.
-    let length = u8::try_from(workload.len()).unwrap_or(u8::MAX);
-    [&[length], workload.as_bytes(), key].concat().into()
 }

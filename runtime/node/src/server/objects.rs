@@ -1,5 +1,5 @@
 //! What the objects of a workload are and keep, read from the owners of its shards without holding up any
-//! call.
+//! call; and changes of one by hand, in its turn.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -8,10 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use shardloom_api::objects::{ListQuery, Mend, Mended, Objects, Row, RowChange, Rows, RowsQuery};
+use sha2::{Digest as _, Sha256};
+use shardloom_api::objects::{Erased, ListQuery, Mend, Mended, Objects, Row, RowChange, Rows, RowsQuery};
+use shardloom_control::Level;
 use shardloom_host::{StateError, StateView as _};
-use shardloom_objects::key_layout;
+use shardloom_objects::rows::ERASED_SINCE;
+use shardloom_objects::{extract, key_layout};
 use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::digest::Digest;
 use shardloom_protocol::objects::{ObjectRows, ObjectsAsk, ObjectsFound, RowChanges};
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
 use shardloom_protocol::shard_file::StateRow;
@@ -23,15 +27,16 @@ use super::allow::{AllowedAct, Identity};
 use super::backup::{committed, following};
 use super::calls::errand::Errand;
 use super::calls::object_key;
+use super::calls::outcome::failure_problem;
 use super::calls::trip::Taken;
 use super::deploy::note;
 use super::escapes::{escaped, unescaped};
 use super::fabric::Class;
-use super::guests;
 use super::node_server::NodeServer;
 use super::problem::{Code, Problem};
 use super::state::{ShardState, WorkloadState};
 use super::view::Workload;
+use super::{build_survey, guests};
 use shardloom_objects::object::{self, ObjectState};
 
 /// Objects of one page: few enough for one message.
@@ -191,30 +196,78 @@ pub async fn own_rows(server: &NodeServer, ask: &ObjectRows) -> Result<Vec<State
 pub async fn mend(server: &NodeServer, by: &AllowedAct, name: &str, mend: Mend) -> Result<Mended, Problem> {
     let workload = of_objects(server, name)?;
     let changes = checked(&workload, &mend)?;
-    let (open, count) = (server.router.begin(), changes.len());
-    let request = GuestRequest {
-        key: mend.key,
-        method: String::new(),
-        headers: Vec::new(),
-        body: Bytes::new(),
-        http: None,
-    };
-    let request = Arc::new(request);
+    let (count, key) = (changes.len(), &mend.key);
+    let what = format!("change {count} row(s) of {key:?} in {name}");
+    let changed = by_hand(server, (by, what), (name, key), Errand::Mend(Arc::new(changes))).await?;
+    // An owner of an older build does not say.
+    Ok(Mended { changes: changed.parse().unwrap_or(count) })
+}
+
+/// Has an object keep these rows of a backup and no others, in its turn: all or nothing.
+///
+/// # Errors
+/// As [`rows`]; or they are too many, or no rows of the object.
+pub async fn replace(
+    server: &NodeServer,
+    by: &AllowedAct,
+    (name, key): (&str, &str),
+    rows: Vec<StateRow>,
+) -> Result<Mended, Problem> {
+    of_objects(server, name)?;
+    has_level(server).await?;
+    if !rows.iter().all(|row| extract::may_have(key, &row.key)) {
+        return Err(Problem::new(
+            Code::BadRequest,
+            format!("these are not the values and timers of {key:?} alone"),
+        ));
+    }
+    let (changes, what) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
+    let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
+    by_hand(server, (by, what), (name, key), Errand::Replace(Arc::new(rows))).await?;
+    Ok(Mended { changes })
+}
+
+/// Erases an object, in its turn. The audit does not keep what is to be forgotten: it names the key by its digest.
+///
+/// # Errors
+/// As [`rows`].
+pub async fn erase(server: &NodeServer, by: &AllowedAct, name: &str, key: &str) -> Result<Erased, Problem> {
+    of_objects(server, name)?;
+    has_level(server).await?;
+    let what =
+        format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
+    let kept = by_hand(server, (by, what), (name, key), Errand::Erase).await?;
+    Ok(Erased { kept_anything: kept == "true" })
+}
+
+async fn has_level(server: &NodeServer) -> Result<(), Problem> {
+    let is_reached = build_survey::reaches(server, Level(ERASED_SINCE)).await;
+    is_reached.map_err(|words| Problem::new(Code::Refused, words))
+}
+
+/// Has something done in the turn of a key, and notes that in the audit. Gives the owner's reply.
+async fn by_hand(
+    server: &NodeServer,
+    (by, what): (&AllowedAct, String),
+    (name, key): (&str, &str),
+    errand: Errand,
+) -> Result<String, Problem> {
+    let open = server.router.begin();
+    let (key, method, body) = (key.to_owned(), String::new(), Bytes::new());
     let taken = Taken {
         id: open.id(),
         workload: name.to_owned(),
         key_from: None,
-        request: Arc::clone(&request),
-        errand: Errand::Mend(Arc::new(changes)),
+        request: Arc::new(GuestRequest { key, method, headers: Vec::new(), body, http: None }),
+        errand,
         by: Identity::Node(server.fabric.view().this_node),
         exchange: None,
         room: None,
         deadline: Instant::now() + Duration::from_millis(server.timings.call_default_ms),
     };
-    let done = server.router.call(taken).await;
-    let refused = done.as_ref().err().map(|problem| problem.detail.clone());
-    note(server, by, (format!("change {count} row(s) of {:?} in {name}", request.key), None), refused).await;
-    done.map(|_| Mended { changes: count })
+    let done = server.router.call(taken).await.and_then(|answer| answer.said.map_err(failure_problem));
+    note(server, by, (what, None), done.as_ref().err().map(|problem| problem.detail.clone())).await;
+    Ok(String::from_utf8_lossy(&done?.body).into_owned())
 }
 
 /// The changes by their keys within the object.
@@ -246,7 +299,7 @@ fn of_objects(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem>
     let workload = view.workloads.get(name).ok_or_else(unknown)?;
     if workload.spec.state_scope == StateScope::Shard {
         let words = format!(
-            "{name} keeps its state by shard, and not by key: it has no objects. `shardloom deploy --state-scope object` makes keys objects"
+            "{name} keeps its state by shard, and not by key: it has no objects. `shardloom to-objects --help` says how its keys become objects"
         );
         return Err(Problem::new(Code::Refused, words));
     }

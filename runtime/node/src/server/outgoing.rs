@@ -1,4 +1,5 @@
 //! Requests that guests send: to the hosts that a grant names, and never to this machine, its links, or the cluster.
+//! For development a node can allow loopback.
 //!
 //! A name is looked up once, and the connection goes to an address of that answer that was checked: whoever answers for the
 //! name cannot change it in between. A guest follows redirects itself, so each is a request of its own and is checked as such.
@@ -7,6 +8,7 @@ mod own_addresses;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -54,6 +56,7 @@ pub struct OutgoingRoom {
     parts: Mutex<HashMap<String, Arc<Part>>>,
     look_ups: Arc<Semaphore>,
     own: OwnAddresses,
+    allows_loopback: AtomicBool,
 }
 
 /// What the guests of one workload may have of it.
@@ -71,6 +74,11 @@ impl Default for Part {
 }
 
 impl OutgoingRoom {
+    /// Says whether grants may lead to loopback addresses.
+    pub fn allow_loopback(&self, is_allowed: bool) {
+        self.allows_loopback.store(is_allowed, Ordering::Relaxed);
+    }
+
     /// The part of one workload.
     fn part(&self, workload: &str) -> Arc<Part> {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,6 +95,7 @@ impl Default for OutgoingRoom {
             parts: Mutex::default(),
             look_ups: Arc::new(Semaphore::new(LOOK_UPS_MAX)),
             own: OwnAddresses::default(),
+            allows_loopback: AtomicBool::new(false),
         }
     }
 }
@@ -124,7 +133,15 @@ impl GrantedHosts {
         if !self.grants.iter().any(|grant| grant.allows_http(host, port)) {
             return Err(OutgoingError::NotGranted(format!("{host}:{port}")));
         }
-        Ok(Target { host: host.to_owned(), port, tls })
+        let may_be_loopback =
+            self.room.allows_loopback.load(Ordering::Relaxed) && !self.is_clusters_port(port);
+        Ok(Target { host: host.to_owned(), port, tls, may_be_loopback })
+    }
+
+    /// Whether a node answers clients or people at this port. The page has the number of the port for peers.
+    fn is_clusters_port(&self, port: u16) -> bool {
+        let (view, end) = (self.fabric.view(), format!(":{port}"));
+        view.members.values().any(|member| member.http.ends_with(&end) || member.peer.ends_with(&end))
     }
 
     /// Where the cluster's nodes answer, as they tell each other.
@@ -141,6 +158,7 @@ struct Target {
     host: String,
     port: u16,
     tls: bool,
+    may_be_loopback: bool,
 }
 
 impl Outgoing for GrantedHosts {
@@ -186,12 +204,13 @@ async fn connect(
     let mut last = OutgoingError::Forbidden(host.to_owned());
     for address in found {
         let ip = address.ip().to_canonical();
-        if is_never_allowed(ip) || own.contains(&ip) || own.contains(&reached(ip)) {
+        let is_let_in = target.may_be_loopback && ip.is_loopback();
+        if !is_let_in && (is_never_allowed(ip) || own.contains(&ip) || own.contains(&reached(ip))) {
             continue;
         }
         match TcpStream::connect(address).await {
             // From here to here: another address of this machine, which the cluster need not have told.
-            Ok(stream) if stream.local_addr().is_ok_and(|local| local.ip() == address.ip()) => {
+            Ok(stream) if !is_let_in && stream.local_addr().is_ok_and(|local| local.ip() == address.ip()) => {
                 last = OutgoingError::Forbidden(host.to_owned());
             }
             Ok(stream) => return Ok(stream),

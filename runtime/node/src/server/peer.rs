@@ -14,13 +14,14 @@ use tokio::time::Instant;
 
 use super::allow::Identity;
 use super::calls::errand::Errand;
-use super::calls::passed_on;
+use super::calls::{detours, passed_on};
 use super::fabric::Pipe;
 use super::node_server::NodeServer;
 use super::serving;
 use super::weigh;
 use super::{
-    backup, deletion, erase, messages, objects, restore, restoring, sample_keys, state_of_names, timers,
+    backup, deletion, erase, fullness, messages, objects, restore, restoring, sample_keys, state_of_names,
+    timers,
 };
 use shardloom_api::calendar::now_unix_ms;
 
@@ -42,6 +43,7 @@ impl NodeServer {
             Ok(request) if !is_call(&request) && self.fabric.is_removed(from) => {
                 PeerReply::Refused(format!("node {from} was removed from the cluster"))
             }
+            Ok(PeerRequest::Relay(relay)) => return Box::pin(detours::relay(&*self.fabric, *relay)).await,
             Ok(request) => self.serve_peer(from, request).await,
             Err(error) => {
                 tracing::warn!(%from, %error, "a peer sent what cannot be read");
@@ -135,6 +137,17 @@ impl NodeServer {
                     Box::pin(self.router.answer_peer(mend.call, (errand, Identity::Node(from)), None)).await,
                 )
             }
+            PeerRequest::Replace(mend) => {
+                let errand = Errand::Replace(Arc::new(mend.changes));
+                PeerReply::Call(
+                    Box::pin(self.router.answer_peer(mend.call, (errand, Identity::Node(from)), None)).await,
+                )
+            }
+            PeerRequest::Erase(call) => PeerReply::Call(
+                Box::pin(self.router.answer_peer(call, (Errand::Erase, Identity::Node(from)), None)).await,
+            ),
+            PeerRequest::Fullest => PeerReply::Fullest(fullness::own(self)),
+            PeerRequest::Relay(_) => PeerReply::Refused("a relay's reply is its owner's own".into()),
             PeerRequest::Timer(timer) => {
                 let errand = Errand::Timer(Arc::new(timer.turn));
                 PeerReply::Call(

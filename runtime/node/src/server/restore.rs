@@ -7,6 +7,7 @@
 //! of a restore that comes late changes nothing. A mark counts for as long as there are rows beside it.
 
 use bytes::Bytes;
+use shardloom_control::RestoreRefused;
 use shardloom_host::StateError;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::digest::Digest;
@@ -85,7 +86,9 @@ pub async fn restore_here(server: &NodeServer, step: RestoreShard) -> Result<Res
 }
 
 fn nothing_deployed(view: &View) -> Result<(), String> {
-    view.restores.may_deploy().map_err(|refused| refused.to_string())?;
+    if view.restores.under_way.is_some() {
+        return Err(RestoreRefused::UnderWay.to_string());
+    }
     match view.workloads.keys().next() {
         None => Ok(()),
         Some(name) => Err(format!(

@@ -53,13 +53,18 @@ impl<'a> Restored<'a> {
     ) -> Result<(), TransferRefusal> {
         for batch in batches {
             is_known(&batch, self.server.fabric.view().formats)?;
-            // In this order; see above.
-            let last = self.state.last();
-            may(&self.server.fabric.view()).map_err(TransferRefusal::Refused)?;
-            self.state.write_when(&batch, &|newest| newest == last).await.map_err(|error| match error {
-                NotWritten::NotServed | NotWritten::Overtaken => TransferRefusal::NotServed,
-                error => TransferRefusal::Failed(error.to_string()),
-            })?;
+            loop {
+                // In this order; see above.
+                let last = self.state.last();
+                may(&self.server.fabric.view()).map_err(TransferRefusal::Refused)?;
+                match self.state.write_when(&batch, &|newest| newest == last).await {
+                    Ok(_) => break,
+                    // Another workload wrote on this shard.
+                    Err(NotWritten::Overtaken) => tokio::task::yield_now().await,
+                    Err(NotWritten::NotServed) => return Err(TransferRefusal::NotServed),
+                    Err(error) => return Err(TransferRefusal::Failed(error.to_string())),
+                }
+            }
         }
         self.settled().await
     }

@@ -1,9 +1,10 @@
 //! Restoring a backup: what was deployed through the control log, rows through the logs of the shards.
 //!
-//! Rows are written only while the control log says that their restore is under way. Until it ends nothing is
-//! deployed, so that no call sees half a state, and then all workloads run at once. Whoever is interrupted
+//! Rows are written only while the control log says that their restore is under way. Until it ends none of
+//! its workloads is called, so that no call sees half a state, and then all run at once. Whoever is interrupted
 //! begins again: what is there already is written over with the same.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shardloom_control::Level;
@@ -16,27 +17,45 @@ use tokio::time::Instant;
 
 use super::allow::AllowedAct;
 use super::backup::{self, OWN_PREFIX};
-use super::deletion;
-use super::deploy;
 use super::node_server::NodeServer;
 use super::problem::{Code, Problem};
 use super::restored_rows::{Restored, batches};
 use super::view::View;
+use super::{build_survey, deletion, deploy};
 
 /// The level of formats from which on the control log knows restores.
 const LEVEL: Level = Level(4);
-/// How long to wait for that level: a cluster that has just been made comes to it within seconds.
+/// And those of some names beside others.
+const PARTIAL_SINCE: Level = Level(9);
+/// How long to wait for the first of them: a cluster that has just been made comes to it within seconds.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(20);
 /// How long an owner may be behind the node that has begun a restore.
 const APPLIED_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Begins the restore of a backup, or goes on with it; says by which number it goes.
+/// Begins the restore of a backup, or goes on with it; says by which number it goes. Where there are names, it is of those
+/// alone, and they are tried before anything of theirs is deleted.
 ///
 /// # Errors
-/// Something is deployed, or another backup is being restored.
-pub async fn begin(server: &NodeServer, by: &AllowedAct, backup: Digest) -> Result<u64, Problem> {
-    server.router.view_when(|view| view.formats >= LEVEL, Instant::now() + LEVEL_WAIT_MAX).await;
-    write(server, by, RestoreChange::Begin { backup }).await?;
+/// Something is in the way, or another backup is being restored.
+pub async fn begin(
+    server: &NodeServer,
+    by: &AllowedAct,
+    backup: Digest,
+    names: BTreeMap<String, KeptName>,
+    undeployed_after: Option<u64>,
+) -> Result<u64, Problem> {
+    if names.is_empty() {
+        server.router.view_when(|view| view.formats >= LEVEL, Instant::now() + LEVEL_WAIT_MAX).await;
+        write(server, by, RestoreChange::Begin { backup }).await?;
+    } else {
+        let is_reached = build_survey::reaches(server, PARTIAL_SINCE).await;
+        is_reached
+            .map_err(|words| Problem::new(Code::Refused, format!("workloads are restored alone: {words}")))?;
+        for (name, kept) in &names {
+            try_name(server, name, kept).await?;
+        }
+        write(server, by, RestoreChange::BeginPartial { backup, names, undeployed_after }).await?;
+    }
     let view = server.fabric.view();
     let under_way = view.restores.under_way.as_ref().filter(|restore| restore.backup == backup);
     let over =
@@ -54,15 +73,20 @@ pub async fn note(
     restore: u64,
     (name, kept): (String, KeptName),
 ) -> Result<(), Problem> {
+    try_name(server, &name, &kept).await?;
+    write(server, by, RestoreChange::Name { restore, name, kept }).await.map(drop)
+}
+
+async fn try_name(server: &NodeServer, name: &str, kept: &KeptName) -> Result<(), Problem> {
     if name.is_empty() || name.len() > WORKLOAD_BYTES_MAX || name.starts_with(OWN_PREFIX) {
         return Err(Problem::new(Code::BadRequest, format!("{name:?} is no workload's name")));
     }
-    if let KeptName::Deployed(workload) = &kept {
+    if let KeptName::Deployed(workload) = kept {
         for version in workload.running() {
-            deploy::try_everywhere(server, &name, &version.spec).await?;
+            deploy::try_everywhere(server, name, &version.spec).await?;
         }
     }
-    write(server, by, RestoreChange::Name { restore, name, kept }).await.map(drop)
+    Ok(())
 }
 
 /// Has all that was deployed run: to be said once every row is there. It can be said again.
@@ -119,13 +143,26 @@ pub async fn rows_here(server: &NodeServer, rows: RestoreRows) -> Result<(), Tra
     let RestoreRows { shard, restore, rows } = rows;
     let batches = batches(rows)?;
     server.router.view_when(|view| view.applied >= restore, Instant::now() + APPLIED_WAIT_MAX).await;
-    let under_way = |view: &View| view.restores.of(restore).map(drop).map_err(|refused| refused.to_string());
+    let names: BTreeSet<String> = batches.iter().map(|batch| batch.workload.clone()).collect();
+    let under_way = |view: &View| {
+        view.restores.of(restore).map_err(|refused| refused.to_string())?;
+        let other = names.iter().find(|name| !view.restores.holds(name));
+        other.map_or(Ok(()), |name| Err(format!("{name} is no part of this restore")))
+    };
     Restored::enter(server, shard)?.write(batches, under_way).await
 }
 
 /// What to know of a restore that is under way: it may be forgotten half done.
 pub fn warning(view: &View) -> Option<String> {
-    view.restores.under_way.as_ref()?;
+    let restore = view.restores.under_way.as_ref()?;
+    if view.restores.is_partial() {
+        let names: Vec<&str> = restore.names.keys().map(String::as_str).collect();
+        return Some(format!(
+            "{} is being restored from a backup, and takes no calls until that has ended. If it was interrupted, run the \
+             same command again",
+            names.join(", ")
+        ));
+    }
     Some(
         "a backup is being restored: workloads can be deployed once that has ended. If it was interrupted, run \
          `shardloom restore` again, or take back what it has brought with `shardloom restore --give-up`"

@@ -8,7 +8,7 @@ use shardloom_control::{ControlCommand, Level, MoveKeys};
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_protocol::placement::Placement;
-use shardloom_protocol::workload::WorkloadSpec;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use tokio::time::Instant;
 
@@ -76,11 +76,15 @@ async fn has_none(server: &NodeServer, name: &str, spec: &WorkloadSpec, since: u
     let Some((before, after)) = moves_keys(&view, name, spec) else { return Ok(()) };
     let Survey { kept, unknown, .. } = survey_since(server, &view, name, since).await;
     if !kept.is_empty() {
+        let way = match after == format!("`--state-scope {}`", StateScope::Object) {
+            true => "`shardloom to-objects --help` says how its rows move to their keys",
+            false => "Deploy it as before, or this under another name",
+        };
         return Err(Problem::new(
             Code::Refused,
             format!(
                 "{name} keeps state on {}, where {before} has put it: with {after} its keys would be looked for elsewhere, and be lost. Nothing was \
-                 changed. Deploy under another name, or give the state up first: `shardloom undeploy {name} --delete-state`",
+                 changed. {way}",
                 listed(&kept),
             ),
         ));

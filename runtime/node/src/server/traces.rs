@@ -20,17 +20,20 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfi
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
+use prometheus_client::metrics::counter::Counter;
+use shardloom_cli::agents::systems_trust;
 use shardloom_host::GuestSpan;
 use shardloom_sharding::ids::NodeId;
 
 use super::config::TraceConfig;
 use super::span_ids::{SpanIds, with_id};
+use super::span_queue::SpanQueue;
 
 /// The header that says to which trace a request belongs.
 const TRACEPARENT: &str = "traceparent";
 /// Where a collector takes spans.
 const PATH: &str = "v1/traces";
-/// How long a collector may take for some hundred spans. Those that come meanwhile wait, up to a bound of the library (2,048).
+/// How long a collector may take for some hundred spans.
 const SEND_MAX: Duration = Duration::from_secs(10);
 /// How long the last spans may take when the node ends.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
@@ -54,11 +57,11 @@ pub struct Traced(Context);
 pub struct TracedCall(<SdkTracer as Tracer>::Span);
 
 impl Traces {
-    /// Sends traces to the collector that the configuration names, if it does.
+    /// Sends traces to the collector that the configuration names, if it does. `dropped` counts the spans that do not get there.
     ///
     /// # Errors
     /// Its address makes no sense.
-    pub fn begin(&self, config: &TraceConfig, node: NodeId) -> anyhow::Result<()> {
+    pub fn begin(&self, config: &TraceConfig, node: NodeId, dropped: Counter) -> anyhow::Result<()> {
         let Some(collector) = &config.collector else { return Ok(()) };
         let exporter = SpanExporter::builder()
             .with_http()
@@ -69,7 +72,7 @@ impl Traces {
             .build()?;
         let about = KeyValue::new("service.instance.id", node.to_string());
         let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(exporter)
+            .with_span_processor(SpanQueue::before(exporter, dropped))
             .with_id_generator(SpanIds::default())
             .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.share))))
             .with_resource(Resource::builder().with_service_name("shardloom").with_attribute(about).build())
@@ -207,7 +210,7 @@ struct Client {
 impl Default for Client {
     fn default() -> Client {
         let config = ureq::Agent::config_builder().timeout_global(Some(SEND_MAX)).http_status_as_error(false);
-        Client { agent: config.build().into(), fails: AtomicBool::new(false) }
+        Client { agent: config.tls_config(systems_trust()).build().into(), fails: AtomicBool::new(false) }
     }
 }
 
@@ -260,7 +263,7 @@ mod tests {
         let traces = Traces::default();
         // Nobody listens there: spans wait, and go with the process.
         let config = TraceConfig { collector: Some("http://127.0.0.1:9/".to_owned()), share };
-        traces.begin(&config, NodeId(1)).unwrap();
+        traces.begin(&config, NodeId(1), Counter::default()).unwrap();
         traces
     }
 

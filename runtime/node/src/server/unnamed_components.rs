@@ -32,7 +32,7 @@ pub async fn remove(server: &NodeServer, kept_min: Duration) {
     };
     // After the list: what was named before it is in the view.
     let view = server.fabric.view();
-    if !view.lease_live || view.restores.may_deploy().is_err() {
+    if !view.lease_live || view.restores.under_way.is_some() {
         // This node may know too little; or a backup is coming back, and names its components last.
         return;
     }

@@ -261,19 +261,21 @@ impl Workload {
 }
 
 impl View {
-    /// Since which restore messages are named: 0 in a cluster without any.
-    pub fn origin(&self) -> u64 {
-        let Some((number, backup)) = &self.restores.ended else { return 0 };
+    /// Since which restore the messages of a workload are named: 0 if it has had none.
+    pub fn origin_of(&self, workload: &str) -> u64 {
+        let Some((number, backup)) = self.restores.last_of(workload) else { return 0 };
         let first = backup.0.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         // Other clusters may restore the same backup, and this one may do so again.
         (first ^ number).max(1)
     }
 
-    /// Whether a workload's state was deleted after a message was sent to it, as [`History::is_deleted_since`] says.
-    pub fn is_deleted_since(&self, workload: &str, origin: u64, known: u64) -> bool {
-        let history =
-            History { origin: self.origin(), restored: self.restores.ended.map(|(number, _)| number) };
-        history.is_deleted_since(self.erasures.last(workload), origin, known)
+    /// Whether a workload's state was deleted after another has sent it a message, as [`History::is_deleted_since`] says. A
+    /// state that a restore has put in its place takes the message: its marks know whether it has had it.
+    pub fn is_deleted_since(&self, (from, to): (&str, &str), origin: u64, known: u64) -> bool {
+        let restored = |workload| self.restores.last_of(workload).map(|(number, _)| number);
+        let history = History { origin: self.origin_of(from), restored: restored(from) };
+        let erased = self.erasures.last(to);
+        restored(to) != Some(erased) && history.is_deleted_since(erased, origin, known)
     }
 
     /// Takes over what the control log says of workloads, weights, settings and access.

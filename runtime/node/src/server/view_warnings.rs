@@ -36,14 +36,14 @@ pub(super) fn full_disks(cluster: &ClusterHandle, full: &BTreeSet<NodeId>) -> Ve
         let (marks, mib) = (space.marks(), |bytes: u64| bytes >> 20);
         let place = match *node == cluster.me() {
             true => format!(
-                "{} MiB are free under {}; delete what is not needed, or make the file system larger, until {} MiB are free",
+                "{} MiB are free under {}; make the file system larger, or delete what is not the node's, until {} MiB are free. Delete nothing in that directory",
                 mib(space.report().free_bytes),
                 space.dir().display(),
                 mib(marks.high_bytes)
             ),
-            false => "Make room under its data directory".to_owned(),
+            false => "Make its file system larger, and delete nothing in its data directory".to_owned(),
         };
-        format!("the disk of node {node} is full: {what}. {place}: it goes on by itself then")
+        format!("the disk of node {node} is full: {what}. {place}: it goes on by itself once there is room")
     };
     full.iter().map(alarm).collect()
 }

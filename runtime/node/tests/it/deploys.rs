@@ -43,7 +43,8 @@ async fn a_new_version_replaces_the_warm_guests_of_the_old_one() {
     client.deploy("word-count").await;
     let key = key_of(&world, 1);
     let first = client.call("word-count", &key, "add", b"").await;
-    client.deploy("word-count").await;
+    let another = json!({ "component": client.upload(&guest("word-count")).await, "config": { "a": "b" } });
+    client.admin("PUT", "/v1/workloads/word-count", another.to_string().as_bytes()).await;
     let second = client.call("word-count", &key, "add", b"").await;
     assert_eq!((first.text(), second.text()), ("1", "2"), "the state is the workload's, not the version's");
     let version =

@@ -100,14 +100,14 @@ async fn the_scope_of_a_state_stays_while_there_is_any() {
     }
     client.admin("DELETE", "/v1/workloads/w", b"").await;
     let refused = detail(put(&client, "w", "scripted", json!({})).await.problem(409, "refused", "no"));
-    assert!(refused.contains("`--state-scope object`") && refused.contains("--delete-state"), "{refused}");
+    assert!(refused.contains("`--state-scope object`") && refused.contains("as before"), "{refused}");
     deploy(&client, "w", "scripted", "object").await;
     assert_eq!(script(&client, "a", "get sum").await, "5");
 
     client.admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await;
     deploy(&client, "w", "scripted", "shard").await;
     let refused = client.admin("GET", "/v1/workloads/w/objects", b"").await.problem(409, "refused", "no");
-    assert!(detail(refused).contains("--state-scope object"));
+    assert!(detail(refused).contains("to-objects"));
     // As ever, keys of a shard share what they keep.
     let tenants = tenants();
     script(&client, &tenants[0], "set name x").await;

@@ -178,7 +178,7 @@ async fn messages_that_a_restore_has_brought_are_delivered_once_their_workload_i
     assert_eq!(begun.status, 200, "{}", begun.text());
     let end = format!("/v1/admin/restore/end?restore={}", begun.json()["restore"]);
     assert_eq!(client.admin("POST", &end, b"").await.status, 200);
-    assert_ne!(world.view(0).origin(), 0);
+    assert_ne!(world.view(0).origin_of("w"), 0);
     // Rows of a backup are written while nothing is deployed, and no call of this cluster has sent them. What had arrived when the
     // backup was made may be missing at the receiver.
     let channel = Channel { workload: "w", shard: shard_of_str("x", SHARDS), origin: 0 };

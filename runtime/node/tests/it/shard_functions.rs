@@ -56,7 +56,7 @@ async fn changing_the_shard_function_where_state_exists_is_refused_and_no_key_is
     // Through any node, and whatever the change is.
     let refused = deploy(&world.client(2), "w", "word-count", Some("by-tenant")).await;
     let detail = refused.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
-    for part in ["w keeps state on 1 shard(s)", "under another name", "shardloom undeploy w --delete-state"] {
+    for part in ["w keeps state on 1 shard(s)", "under another name", "Nothing was changed"] {
         assert!(detail.contains(part), "{detail}");
     }
     assert_eq!(world.view(0).workloads["w"].version, version);

@@ -189,12 +189,13 @@ async fn a_version_that_gives_no_whole_response_counts_as_failing() {
     let world = World::start(1).await;
     let client = world.client(0);
     let whole = json!({ "key_from": "header:x-key" });
-    for (http, path) in [(whole, "silent"), (streamed(), "silent"), (streamed(), "trap")] {
+    // The last deploy is the same again, so its version counts on.
+    for (http, path, calls) in [(whole, "silent", 1), (streamed(), "silent", 1), (streamed(), "trap", 2)] {
         put_faulty(&client, &http).await;
         // A response that breaks off is no end of the connection as it should be.
         let _ = ask_faulty(&world, path).await.read_to_end(&mut Vec::new()).await;
         until("the guest has ended", || world.server(0).metrics.instances.get() == 0).await;
-        assert_eq!(counted(&client, "web-faulty").await, (json!(1), json!(1)), "{path} of {http}");
+        assert_eq!(counted(&client, "web-faulty").await, (json!(calls), json!(calls)), "{path} of {http}");
     }
 }
 

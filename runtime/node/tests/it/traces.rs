@@ -53,7 +53,13 @@ async fn a_forwarded_write_is_one_trace_with_all_its_parts() {
     let (address, spans) = collector();
     let config = TraceConfig { collector: Some(format!("http://{address}")), share: 0.0 };
     for node in 0..2 {
-        world.server(node).router.records.traces.begin(&config, NodeId(node as u64)).unwrap();
+        world
+            .server(node)
+            .router
+            .records
+            .traces
+            .begin(&config, NodeId(node as u64), Default::default())
+            .unwrap();
     }
     let key = key_of(&world, 1);
     let parent = format!("00-{TRACE}-{CALLER}-01");

@@ -124,7 +124,7 @@ async fn taking_the_key_from_elsewhere_where_state_exists_is_refused_and_no_key_
     let elsewhere = || async {
         let refused = put(&world.client(1), "web-kv", from("path:1")).await.problem(409, "refused", "no");
         let detail = refused["detail"].as_str().unwrap().to_owned();
-        for part in ["1 shard(s)", "--key-from header:x-tenant", "--key-from path:1", "--delete-state"] {
+        for part in ["1 shard(s)", "--key-from header:x-tenant", "--key-from path:1", "as before"] {
             assert!(detail.contains(part), "{detail}");
         }
     };
@@ -300,7 +300,8 @@ async fn a_component_that_fails_is_answered_for_and_the_next_request_is_served()
         }
         let silent = client.send("GET", &format!("/w/web-faulty/silent?key={key}"), &[], b"").await;
         let problem = silent.problem(502, "no-response", "rolled-back");
-        assert_eq!(problem["detail"], "the component gave no response");
+        let detail = problem["detail"].as_str().unwrap();
+        assert!(detail.starts_with("the component gave no response (`shardloom logs "), "{detail}");
     }
 }
 

@@ -147,7 +147,7 @@ fn check_restored(cluster: &Cluster, bounds: &[(u64, u64)]) -> Result<()> {
     Ok(())
 }
 
-fn refused(cluster: &Cluster, words: &[&str], why: &str) -> Result<()> {
+pub(crate) fn refused(cluster: &Cluster, words: &[&str], why: &str) -> Result<()> {
     let output = cluster.cli_output(words)?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(!output.status.success() && said.contains(why), "{words:?} was not refused with {why:?}: {said}");
@@ -248,7 +248,7 @@ fn counts(cluster: &Cluster, workload: &str, expected: &str) -> Result<()> {
 }
 
 /// Backs the cluster up to a directory of this name.
-fn back_up(cluster: &Cluster, name: &str) -> Result<String> {
+pub(crate) fn back_up(cluster: &Cluster, name: &str) -> Result<String> {
     let directory = cluster.directory().join(name).display().to_string();
     cluster.cli(&["backup", &directory])?;
     Ok(directory)

@@ -223,7 +223,7 @@ fn a_shard_function_that_fails_for_some_keys_is_an_alarm_and_all_others_are_serv
         let file = artefacts::guest("word-count")?;
         let refused = cluster.deploy_file(&file, "words", &["--shard-function", &by_tenant]);
         let said = refused.err().context("the deploy went through")?.to_string();
-        ensure!(said.contains("words keeps state") && said.contains("--delete-state"), "{said}");
+        ensure!(said.contains("words keeps state") && said.contains("another name"), "{said}");
         cluster.deploy_file(&file, "other-words", &["--shard-function", &by_tenant])?;
         cluster.cli(&["undeploy", "words", "--delete-state"])?;
         cluster.deploy_file(&file, "words", &["--shard-function", &by_tenant])?;

@@ -1,6 +1,7 @@
 //! `shardloom dev`: a cluster in one process, and what becomes of it as its nodes are removed.
 
 use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::READY_MAX;
+use shardloom_harness::http::Http;
 use shardloom_harness::process::clean_environment;
 use shardloom_harness::{artefacts, until, wait};
 
@@ -238,5 +240,31 @@ fn a_cluster_that_is_not_kept_leaves_nothing_whichever_way_it_is_told_to_end() -
     dev.run(started_by("nohup", &[])?, 1)?;
     dev.signal("HUP")?;
     dev.check()?;
+    dev.end()
+}
+
+#[test]
+fn dev_lets_a_component_reach_this_machine_where_it_is_granted_but_no_node() -> Result<()> {
+    let mut dev = Dev::new()?;
+    let mut command = dev.command()?;
+    command.args(["dev", "--shards", "16", "--nodes", "1", "--listen", "0.0.0.0"]);
+    command.arg("--data").arg(dev.data());
+    dev.run(command, 1)?;
+    let host = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let (own, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.port));
+    let component = artefacts::guest("web-faulty")?.display().to_string();
+    let grants = [&own, &node].map(|at| format!("--grant=http:{at}"));
+    dev.cli(&["deploy", &component, "--key-from", "path:1", &grants[0], &grants[1]])?;
+    std::thread::spawn(move || {
+        let (stream, _) = host.accept()?;
+        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+        (&stream).write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello")
+    });
+    // At an address that a node on 127.0.0.1 alone does not have.
+    let url = format!("http://127.0.0.2:{}/w/web-faulty/fetch", dev.port);
+    for (at, expected) in [(own, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")] {
+        let said = Http::new().ask("POST", &url).body(format!("http://{at}/healthz")).send()?.text();
+        ensure!(said == expected, "{at}: {said}");
+    }
     dev.end()
 }

@@ -75,6 +75,15 @@ fn a_certificate_that_is_replaced_while_the_node_runs_is_the_one_that_clients_se
         let node = cluster.add(&[cluster.join_flags(&token)?.as_slice(), &files.flags()].concat())?;
         until("the node to live", NOTICED_MAX, || ask(cluster, node, &FIRST))?;
 
+        let mut health = cluster.cli_command(&["health"])?;
+        health.env_remove("SHARDLOOM_SERVER").env_remove("SHARDLOOM_ADMIN_TOKEN");
+        health.env("SHARDLOOM_HTTP", cluster.node(node).addresses.http.to_string());
+        until("the node to be ready, to its own machine", NOTICED_MAX, || {
+            ensure!(health.output()?.status.success(), "not yet");
+            Ok(())
+        })?;
+        ensure!(health.env("SHARDLOOM_HTTP", "127.0.0.1:9").output()?.status.code() == Some(1));
+
         let plain = format!("http://{}", cluster.node(node).addresses.http);
         let line = CommandLine { servers: vec![plain], ..cluster.command_line() };
         let refused = String::from_utf8_lossy(&line.command(&["nodes"])?.output()?.stderr).into_owned();

@@ -31,8 +31,8 @@ const STEP_MAX: Duration = Duration::from_secs(90);
 /// What comes after the reply is lost and the others have written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// The link works again.
-    LinkMended,
+    /// The call is sent again, by way of the third node.
+    Detour,
     /// The owner dies, and another node owns the shard.
     OwnerKilled,
 }
@@ -54,7 +54,7 @@ fn a_call_whose_reply_is_lost_counts_once_however_many_others_write_meanwhile() 
         let owner = (cluster.leader()? + 1) % 3;
         let relay = Relay::before(cluster, owner)?;
         for run in 0..runs()? {
-            let ending = if run % 2 == 0 { Ending::LinkMended } else { Ending::OwnerKilled };
+            let ending = if run % 2 == 0 { Ending::Detour } else { Ending::OwnerKilled };
             lose_a_reply(cluster, (&relay, owner), run, ending)
                 .with_context(|| format!("run {run}, {ending:?}"))?;
         }
@@ -90,22 +90,19 @@ fn lose_a_reply(
             ensure!(total == "1", "the total is {total}");
             Ok(())
         })?;
+        // Else it would ask again before the others have written.
+        cluster.stop(taker)?;
         let writers: Vec<_> = writer_urls.iter().map(|url| scope.spawn(|| write(url))).collect();
         for writer in writers {
             writer.join().map_err(|_| anyhow!("a writer panicked"))??;
         }
-        until("the taker to give up the first attempt", STEP_MAX, || {
-            ensure!(!call.is_finished(), "the call has its answer already");
-            let waiting: u64 = cluster.metric(taker, "shardloom_calls_waiting")?;
-            ensure!(waiting == 1, "{waiting} calls wait");
-            Ok(())
-        })?;
         if ending == Ending::OwnerKilled {
             cluster.stop(owner)?;
         }
-        relay.mend()?;
+        cluster.cont(taker)?;
         call.join().map_err(|_| anyhow!("the caller panicked"))?
     })?;
+    relay.mend()?;
     if ending == Ending::OwnerKilled {
         cluster.kill(owner)?;
         cluster.restart(owner)?;

@@ -183,7 +183,7 @@ fn machines_find_each_other_by_names_by_services_and_on_the_local_net() {
     let run = |find: &str| -> Result<()> {
         let network = Network::namespaces()?;
         let outside = network.wires()?.outside();
-        let mut machines = Machines::of(network, 3, 3, |_| find.to_owned())?;
+        let mut machines = Machines::of(network, 4, 3, |_| find.to_owned())?;
         let records = machines.nodes.iter().flat_map(|node| {
             let (name, peer) = (format!("node-{}.test", node.index), node.addresses.peer);
             [
@@ -194,11 +194,40 @@ fn machines_find_each_other_by_names_by_services_and_on_the_local_net() {
         });
         let _names = NameServer::start(outside, &records.collect::<Vec<_>>())?;
         (0..3).try_for_each(|index| machines.start(index))?;
-        machines.together(&[0, 1, 2]).map(drop)
+        machines.together(&[0, 1, 2])?;
+        if find == "lan" {
+            // Members are still heard there.
+            machines.start(3)?;
+            machines.together(&[0, 1, 2, 3])?;
+        }
+        Ok(())
     };
     for find in ["dns:all.test", "srv:_shardloom._udp.nodes.test", "lan"] {
         run(find).unwrap_or_else(|error| panic!("{find}: {error:#}"));
     }
+}
+
+#[test]
+fn machines_that_were_cloned_after_a_start_say_so() -> Result<()> {
+    let mut machines = Machines::new(2, 2)?;
+    let has_said = |machines: &Machines, words: &str| {
+        until(words, TOGETHER_MAX, || {
+            ensure!(machines.nodes[0].log_tail().contains(words), "{}", machines.logs());
+            Ok(())
+        })
+    };
+    machines.start(0)?;
+    has_said(&machines, "1 of 2 machines")?;
+    machines.nodes[0].kill()?;
+    let [image, clone] = [0, 1].map(|index| machines.nodes[index].data());
+    ensure!(std::process::Command::new("cp").arg("-aT").args([&image, &clone]).status()?.success());
+    (0..2).try_for_each(|index| machines.start(index))?;
+    has_said(&machines, "are clones")?;
+
+    machines.nodes[1].kill()?;
+    fs::rename(&clone, clone.with_extension("away"))?;
+    machines.start(1)?;
+    machines.together(&[0, 1]).map(drop)
 }
 
 #[test]

@@ -125,7 +125,8 @@ fn a_directory_is_deployed_as_its_source_is_or_not_at_all() {
         // A time that changes is no change.
         edit(cluster, "greeter/handler.c", "SL_SERVE", "SL_SERVE")?;
         let words = said(cluster, &["deploy", "greeter"])?;
-        ensure!(!words.contains("built") && words.contains("the same as version 2"), "{words}");
+        let workloads: Value = cluster.admin(0, "GET", "/v1/workloads").send()?.good()?.json()?;
+        ensure!(!words.contains("built") && workloads[0]["version"] == 2, "{words}{workloads}");
         edit(cluster, "greeter/handler.c", "(welcomed ", "(greeted ")?;
         said(cluster, &["deploy", "greeter", "--no-build"])?;
         greets(cluster, "(welcomed 4 times)")

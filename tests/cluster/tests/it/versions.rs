@@ -7,7 +7,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, check};
-use shardloom_harness::{Options, until};
+use shardloom_harness::{Options, artefacts, until};
 
 use crate::paced::{CALLS_BETWEEN, CALLS_WITHIN, Heard, Step, WORKLOAD, step, under_load};
 
@@ -142,6 +142,24 @@ fn no_key_sees_an_older_version_when_its_owner_dies_in_the_midst_of_a_canary() {
         seen.all_answered()?;
         seen.verdict(&[(&back, 2, 1)])?;
         println!("{}", seen.pauses());
+        Ok(())
+    });
+}
+
+#[test]
+fn the_same_deploy_again_is_no_version_and_a_rollback_leads_behind_it() {
+    check(Options::of(1).map(|options| Options { shards: 4, ..options }), |cluster| {
+        let deploy = |flags: &[&str]| cluster.deploy_file(&artefacts::guest("counter")?, "w", flags);
+        deploy(&["--config", "build=good"])?;
+        for (flags, version) in [(&["--config", "build=bad"][..], 2), (&["--canary", "50%"], 3)] {
+            deploy(flags)?;
+            let again = deploy(flags)?;
+            ensure!(again.starts_with(&format!("w version {version} is deployed already")), "{again}");
+        }
+        for version in [2, 1] {
+            cluster.cli(&["rollback", "w"])?;
+            ensure!(shown(cluster)?["version"] == version);
+        }
         Ok(())
     });
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use shardloom_api::place::CallCause;
 use shardloom_control::Level;
+use shardloom_objects::timers::{MESSAGES, is_hosts};
 use shardloom_protocol::call::{Call, GuestRequest};
 use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageTurn};
 use shardloom_protocol::objects::{Mend, RowChanges};
@@ -20,6 +22,10 @@ pub enum Errand {
     Call,
     /// Rows of its object change, as somebody has asked by hand.
     Mend(Arc<RowChanges>),
+    /// Its object keeps these rows and no others, as somebody has asked by hand.
+    Replace(Arc<RowChanges>),
+    /// Its object is erased, as somebody has asked by hand.
+    Erase,
     /// Something becomes of a timer of its key.
     Timer(Arc<TimerTurn>),
     /// Something becomes of a message for its key.
@@ -37,8 +43,22 @@ impl Errand {
             Errand::Call if request.is_preflight() => Way::Preflight,
             Errand::Call | Errand::Send => Way::Client,
             Errand::Timer(turn) if turn.act == TimerAct::Fire => Way::Stored,
-            Errand::Timer(_) | Errand::Message(_) | Errand::Mend(_) => Way::ByHand,
+            Errand::Timer(_) | Errand::Message(_) | Errand::Mend(_) | Errand::Replace(_) | Errand::Erase => {
+                Way::ByHand
+            }
             Errand::Deliver(_) => Way::Delivered,
+        }
+    }
+
+    /// What it comes of, as people are told; none for what only arrives, and for the host's own timers.
+    pub fn cause(&self) -> Option<CallCause> {
+        match self {
+            Errand::Call => Some(CallCause::Client),
+            Errand::Mend(_) | Errand::Replace(_) | Errand::Erase => Some(CallCause::Change),
+            Errand::Timer(turn) if turn.name == MESSAGES => Some(CallCause::Message),
+            Errand::Timer(turn) => (!is_hosts(&turn.name)).then_some(CallCause::Timer),
+            Errand::Message(_) => Some(CallCause::Message),
+            Errand::Deliver(_) | Errand::Send => None,
         }
     }
 
@@ -64,6 +84,8 @@ impl Errand {
             }
             Errand::Call => PeerRequest::Call(call),
             Errand::Mend(changes) => PeerRequest::Mend(Box::new(Mend { call, changes: changes.to_vec() })),
+            Errand::Replace(rows) => PeerRequest::Replace(Box::new(Mend { call, changes: rows.to_vec() })),
+            Errand::Erase => PeerRequest::Erase(call),
             Errand::Timer(turn) => {
                 PeerRequest::Timer(Box::new(TimerCall { call, turn: TimerTurn::clone(turn) }))
             }

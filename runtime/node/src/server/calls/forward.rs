@@ -12,6 +12,7 @@ use shardloom_transport::{Class as PeerClass, PeerOptions};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::detours::Detours;
 use super::dispatch::too_late;
 use super::errand::Errand;
 use super::outcome::{Answer, Place, to_wire};
@@ -49,7 +50,7 @@ pub struct Owner {
 
 /// Sends the call and waits for the reply: until the deadline, or until the owner has lost the shard.
 pub async fn forward(
-    fabric: &Arc<dyn Fabric>,
+    (fabric, detours): (&Arc<dyn Fabric>, &Detours),
     (owner, formats): (Owner, Level),
     workload: &Arc<Workload>,
     trip: &mut Trip,
@@ -60,6 +61,7 @@ pub async fn forward(
     };
     let class = match &trip.taken.errand {
         Errand::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => Class::Bulk,
+        Errand::Replace(_) => Class::Bulk,
         _ => class_of(&call.request, replies_are_large(workload, owner.shard, formats)),
     };
     let bytes = match trip.taken.errand.request(call, &trip.taken.by, formats).encode() {
@@ -68,7 +70,7 @@ pub async fn forward(
     };
     tokio::select! {
         biased;
-        reply = fabric.request(owner.node, class, bytes, trip.taken.deadline) => read(reply, owner, trip),
+        reply = detours.request(&**fabric, (owner.node, class), bytes, trip.taken.deadline) => read(reply, owner, trip),
         () = lost(fabric, owner) => Step::AgainInDoubt,
     }
 }

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use shardloom_control::name_in;
 use shardloom_host::{Setting, StateError, StateView};
+use shardloom_objects::erasure;
 use shardloom_objects::expiry::{self, EXPIRY};
 use shardloom_objects::object::ObjectState;
 use shardloom_objects::outbox::Naming;
@@ -52,6 +54,8 @@ pub struct Opened {
 struct Beside {
     /// Whether any value may expire.
     expires: bool,
+    /// Whether any object may be marked as erased.
+    erases: bool,
     /// Whether any value may be in parts.
     divided: bool,
     /// Parts that no value names: whoever wrote them has lost the shard before it wrote the value.
@@ -67,7 +71,12 @@ impl Beside {
         }
         let nameless = nameless(view)?;
         let (start, end) = names_of(&[], &[u8::MAX]);
-        Ok(Beside { expires: expiry::is_used(view)?, divided: any(&start, &end)?, nameless })
+        Ok(Beside {
+            expires: expiry::is_used(view)?,
+            erases: erasure::is_any_marked(view)?,
+            divided: any(&start, &end)?,
+            nameless,
+        })
     }
 }
 
@@ -126,7 +135,11 @@ impl Opened {
 
     /// What the messages of the next batch are named by, for who has that leave.
     pub fn naming(&self, view: &View) -> Naming {
-        Naming { epoch: self.epoch, last: self.state.last(), origin: view.origin() }
+        Naming {
+            epoch: self.epoch,
+            last: self.state.last(),
+            origin: view.origin_of(name_in(&self.namespace)),
+        }
     }
 
     /// The numbers of waiting messages that clients have asked for, by their tickets.
@@ -150,6 +163,27 @@ impl Opened {
     /// The state cannot be read.
     pub fn may_expire(&self) -> Result<bool, StateError> {
         self.beside(|beside| beside.expires)
+    }
+
+    /// Whether something may have to go before a call: values that have expired, or the rows of an erased object.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn may_have_remains(&self) -> Result<bool, StateError> {
+        self.beside(|beside| beside.expires || beside.erases)
+    }
+
+    /// Whether an object may be marked as erased.
+    pub fn may_have_marks(&self) -> bool {
+        self.beside(|beside| beside.erases).unwrap_or(true)
+    }
+
+    /// Notes that an object is about to be marked as erased.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn note_erasure(&self) -> Result<(), StateError> {
+        self.beside(|beside| beside.erases = true)
     }
 
     /// Notes that a value which expires is about to be written.

@@ -9,6 +9,7 @@ use shardloom_protocol::trailers;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 
 use crate::server::problem::{Code, Problem};
+use crate::server::workload_metrics::STATUS_5XX;
 
 /// A guest has answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +55,14 @@ pub enum Outcome {
     Lost,
     /// It ended without an answer.
     Failed(Problem),
+}
+
+/// The outcome of a message or a timer whose component has answered with a status from 400 to 499.
+pub const STATUS_4XX: &str = "status-4xx";
+
+/// What a response that is not well is called, by its status. One of gRPC says in its trailers that it has failed.
+pub fn of_status(status: u16) -> &'static str {
+    if (400..500).contains(&status) { STATUS_4XX } else { STATUS_5XX }
 }
 
 /// What the guest's refusal is called outside.

@@ -4,26 +4,43 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_api::calendar::now_unix_ms;
-use shardloom_api::place::CallCause;
+use shardloom_objects::timers::is_hosts;
 use shardloom_protocol::call::{Given, GuestRequest};
 
 use super::errand::Errand;
+use super::failures::{Failed, Failures};
 use super::last_calls::{Begun, LastCalls};
-use super::outcome::{Outcome, failure_code};
+use super::outcome::{Outcome, STATUS_4XX, failure_code};
 use super::traffic::{MOMENT_S, Traffic};
 use crate::server::latencies::bucket_of;
+use crate::server::problem::Code;
 use crate::server::traces::{Traced, Traces};
 use crate::server::view::Workload;
+use crate::server::workload_metrics::STATUS_5XX;
 
 /// All of it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct CallRecords {
+    /// Those that did not end well.
+    pub failures: Failures,
     /// How many there were of late, and how they fared.
     pub traffic: Traffic,
     /// The newest.
     pub last: LastCalls,
     /// Those that somebody wants to see in all their parts.
     pub traces: Traces,
+}
+
+impl CallRecords {
+    /// Those of a node that has had no call.
+    pub fn new(failures: Failures) -> CallRecords {
+        CallRecords {
+            failures,
+            traffic: Traffic::default(),
+            last: LastCalls::default(),
+            traces: Traces::default(),
+        }
+    }
 }
 
 /// The moment that is under way.
@@ -58,14 +75,11 @@ impl Called {
         request: &GuestRequest,
         errand: &Errand,
     ) -> Called {
-        let cause = match errand {
-            Errand::Call => Some((CallCause::Client, &*request.method)),
-            Errand::Mend(_) => Some((CallCause::Change, "")),
-            Errand::Timer(turn) => Some((CallCause::Timer, &*turn.name)),
-            Errand::Message(_) => Some((CallCause::Message, "")),
-            Errand::Deliver(_) | Errand::Send => None,
+        let method = match errand {
+            Errand::Timer(turn) if !is_hosts(&turn.name) => &turn.name,
+            _ => &request.method,
         };
-        let begun = cause.map(|(cause, method)| Begun::new(&workload.name, &request.key, cause, method));
+        let begun = errand.cause().map(|cause| Begun::new(&workload.name, &request.key, cause, method));
         let traced = records.traces.of(&request.headers).map(|of| {
             let now = Instant::now();
             Box::new(Parts { of, queue: (now, now), guest: None, log: now })
@@ -81,7 +95,7 @@ impl Called {
     }
 
     /// Remembers how it has ended, if it has.
-    pub fn ended(&self, outcome: &Outcome, took: Duration) {
+    pub fn ended(&self, outcome: &Outcome, failed: Option<&Failed>, took: Duration) {
         if let Some(Parts { of, queue, guest, log }) = self.traced.as_deref() {
             let part = |name, from, to| self.records.traces.part(of, name, (from, to), Vec::new());
             let ran = guest.unwrap_or(queue.1);
@@ -90,7 +104,9 @@ impl Called {
             part("log", ran, *log);
             part("quorum", *log, Instant::now());
         }
-        let (Some(begun), Some(outcome)) = (&self.begun, told(outcome)) else { return };
+        failed.inspect(|failed| self.records.failures.note(failed));
+        let outcome = failed.map(|failed| named(&failed.what.outcome)).or_else(|| told(outcome));
+        let (Some(begun), Some(outcome)) = (&self.begun, outcome) else { return };
         self.records.last.add(begun, (outcome, self.workload.version), (now_unix_ms(), micros(took)));
     }
 
@@ -108,6 +124,12 @@ fn told(outcome: &Outcome) -> Option<&'static str> {
         Outcome::Ran { answer: Err(failure), .. } => Some(failure_code(failure).name()),
         Outcome::Failed(problem) => Some(problem.code.name()),
     }
+}
+
+/// The outcome of a failure, by a word that need not be kept.
+fn named(outcome: &str) -> &'static str {
+    let of_status = [STATUS_4XX, STATUS_5XX].into_iter().find(|word| *word == outcome);
+    of_status.unwrap_or_else(|| Code::of_name(outcome).name())
 }
 
 fn micros(took: Duration) -> u64 {

@@ -16,11 +16,14 @@ use tokio_util::task::TaskTracker;
 
 use super::agenda::Agenda;
 use super::attempt::Attempt;
+use super::deployed::workload;
+use super::detours::Detours;
 use super::dispatch::dispatch;
 use super::elsewhere::{elsewhere, spent};
 use super::errand::Errand;
 use super::exchange::Exchange;
 use super::failed_functions::FailedFunctions;
+use super::failures::Failures;
 use super::forward::{LargeCalls, Owner, forward, replies_are_large, sendable};
 use super::in_flight::InFlight;
 use super::instances::Instances;
@@ -73,6 +76,8 @@ pub struct CallRouter {
     pub time: Arc<ClusterTime>,
     /// Where messages wait to be delivered.
     pub undelivered: Arc<Undelivered>,
+    /// Which owners are reached by way of other nodes.
+    pub detours: Detours,
     /// Made with the first call, when the cluster's shard count is known.
     slots: OnceLock<Slots>,
     tasks: TaskTracker,
@@ -113,7 +118,11 @@ impl CallRouter {
             ),
             failed_functions: FailedFunctions::default(),
             version_counts: Arc::default(),
-            records: Arc::default(),
+            records: Arc::new(CallRecords::new(Failures::new(
+                Arc::clone(guests.lines()),
+                Arc::clone(&metrics),
+            ))),
+            detours: Detours::default(),
             agenda: Arc::new(Agenda::new(count(limits.busy_objects_max))),
             time: Arc::default(),
             undelivered: Arc::default(),
@@ -151,7 +160,7 @@ impl CallRouter {
     pub async fn call(&self, taken: Taken) -> Result<Answer, Problem> {
         let mut trip = Trip::new(taken);
         let result = self.travel(&mut trip).await;
-        match (result, trip.attempt) {
+        let result = match (result, trip.attempt) {
             // The last attempt did not run. An earlier one may have: nobody was found who knows.
             (Err(problem), Attempt::Repeated) if problem.executed == Executed::No => {
                 let detail =
@@ -159,7 +168,13 @@ impl CallRouter {
                 Err(Problem::new(Code::OwnerLost, detail).at(problem.epoch))
             }
             (result, _) => result,
+        };
+        // Callers may make up names, and the log is for workloads.
+        let is_deployed = || self.fabric.view().workloads.contains_key(&trip.taken.workload);
+        if let Some(problem) = result.as_ref().err().filter(|_| is_deployed()) {
+            self.records.failures.note_unserved(&trip, problem);
         }
+        result
     }
 
     async fn travel(&self, trip: &mut Trip) -> Result<Answer, Problem> {
@@ -208,7 +223,10 @@ impl CallRouter {
                             let to = (owner, view.formats, &*workload);
                             Box::pin(pass_on(&self.fabric, to, trip, &exchange, &self.passing)).await
                         }
-                        None => forward(&self.fabric, (owner, view.formats), &workload, trip).await,
+                        None => {
+                            forward((&self.fabric, &self.detours), (owner, view.formats), &workload, trip)
+                                .await
+                        }
                     };
                     if let Some(traced) = traced {
                         let Owner { shard, node, epoch } = owner;
@@ -464,21 +482,5 @@ impl CallRouter {
     /// The shard tasks, once there have been any.
     pub fn started_slots(&self) -> Option<&Slots> {
         self.slots.get()
-    }
-}
-
-fn workload(view: &View, name: &str) -> Result<Arc<Workload>, Problem> {
-    view.workloads.get(name).cloned().ok_or_else(|| not_deployed(view, name))
-}
-
-/// What is said of a workload that this node does not know.
-pub fn not_deployed(view: &View, name: &str) -> Problem {
-    if view.lease_live {
-        Problem::new(Code::UnknownWorkload, format!("there is no workload {name:?}"))
-    } else {
-        Problem::new(
-            Code::NoLeader,
-            format!("this node has no lease, and cannot tell whether there is a workload {name:?}"),
-        )
     }
 }

@@ -5,7 +5,9 @@
 mod context;
 mod dividing;
 mod ending;
+mod erasing;
 mod expiring;
+mod failing;
 mod job;
 mod mending;
 mod messages;
@@ -52,6 +54,7 @@ use crate::server::view::{View, Workload};
 pub use context::TaskContext;
 use dividing::{remove, write};
 use expiring::expire;
+use failing::Trouble;
 pub use job::Job;
 use warm::{Ran, to_host};
 pub use warm::{Warm, holds_shard_max};
@@ -88,6 +91,8 @@ pub struct ShardTask {
     counts: Option<Arc<Counts>>,
     /// Bytes of the last reply: the next one is expected to be as large.
     reply_bytes: usize,
+    /// What has gone wrong in the call under way.
+    trouble: Option<Box<Trouble>>,
 }
 
 impl ShardTask {
@@ -99,8 +104,20 @@ impl ShardTask {
         finished: Finished,
     ) -> ShardTask {
         let gate = Gate::new(Arc::clone(&context.commit_latency));
-        let (warm, opened, counts) = (None, None, None);
-        ShardTask { context, shard, load, finished, states, warm, opened, gate, counts, reply_bytes: 0 }
+        let (warm, opened, counts, trouble) = (None, None, None, None);
+        ShardTask {
+            context,
+            shard,
+            load,
+            finished,
+            states,
+            warm,
+            opened,
+            gate,
+            counts,
+            reply_bytes: 0,
+            trouble,
+        }
     }
 
     /// Runs calls until nobody can send any more and every result has left.
@@ -222,8 +239,12 @@ impl ShardTask {
         let called = Called::new(&self.context.records, &workload, &needs.request, &needs.errand);
         let mut tally = self.tally(&workload, called);
         let mut gate = std::mem::take(&mut self.gate);
-        let (Ended { outcome, wrote, upto }, left) =
+        let (Ended { outcome, wrote, upto }, mut left) =
             gate.beside(pin!(self.call(&job, needs, &workload, (&view, &opened)))).await;
+        if matches!(wrote, Wrote::Something) && !job.arrives && opened.may_have_marks() {
+            let mut steps = Box::pin(erasing::follow(&self.context, (&job, &opened), &needs.request.key));
+            left += gate.beside(steps.as_mut()).await.1;
+        }
         self.gate = gate;
         if let Outcome::Ran { answer, .. } = &outcome {
             self.reply_bytes = answer.as_ref().map_or(0, |reply| reply.body.len());
@@ -232,7 +253,7 @@ impl ShardTask {
             self.give_back(&workload, &opened, upto);
         }
         let since = Instant::now();
-        tally.late = since >= job.deadline;
+        tally.failed = self.failed((&workload, needs), &outcome, since >= job.deadline);
         tally.called.written((job.queued, tally.since), (job.ran.get().copied(), since));
         let gated = Gated { permit: job.permit, outcome, reply: job.reply, wrote, upto, tally, since };
         lost + left + self.gate.pass(gated)
@@ -258,7 +279,7 @@ impl ShardTask {
             None => self.context.version_counts.of(workload),
         };
         self.counts = Some(Arc::clone(&counts));
-        Tally { counts, called, since: Instant::now(), late: false }
+        Tally { counts, called, since: Instant::now(), failed: None }
     }
 
     /// The workload as it is on this shard by all that this node has applied: the router may have read less. Since that only ever grows, what answers
@@ -326,6 +347,10 @@ impl ShardTask {
             return nothing(Outcome::Failed(deleted(&workload.name).at(job.permit.epoch())), state.last());
         }
         if let Some(call) = &idempotent {
+            // An earlier owner may have left the reply of an erased object.
+            if !job.arrives && opened.may_have_marks() {
+                Box::pin(erasing::follow(&self.context, (job, opened), &needs.request.key)).await;
+            }
             match call.look_up(&*opened.view).map(|known| outcome::known(known, job.permit.epoch())) {
                 Ok(None) => {}
                 // Who wrote it may be waiting for its commit still.
@@ -354,8 +379,12 @@ impl ShardTask {
             Box::pin(remove(&self.context, job, opened, &parts)).await;
         }
         let mut gone_until = None;
-        if !job.arrives && opened.may_expire().unwrap_or(true) {
-            match Box::pin(expire(&self.context, (job, workload, opened), needs)).await {
+        if !job.arrives && opened.may_have_remains().unwrap_or(true) {
+            let cleared = async {
+                erasing::finish(&self.context, (job, opened), &needs.request.key).await?;
+                expire(&self.context, (job, workload, opened), needs).await
+            };
+            match Box::pin(cleared).await {
                 Ok(until) => gone_until = until,
                 Err(error) => {
                     let at = (job.permit.epoch(), workload.version);
@@ -369,8 +398,12 @@ impl ShardTask {
         match &needs.errand {
             Errand::Call => {}
             Errand::Mend(changes) => {
-                return Box::pin(self.mend((job, &allowed, &needs.request.key), changes, opened)).await;
+                return Box::pin(self.mend((job, &allowed, opened), &needs.request.key, changes)).await;
             }
+            Errand::Replace(rows) => {
+                return Box::pin(self.replace((job, &allowed, opened), &needs.request.key, rows)).await;
+            }
+            Errand::Erase => return Box::pin(self.erase((job, &allowed, opened), &needs.request.key)).await,
             Errand::Timer(turn) => {
                 let of = (job, &allowed, &*needs.request.key);
                 return Box::pin(self.timer(of, turn, (opened, view))).await;

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use shardloom_protocol::call::{Given, GuestFailure, GuestReply};
+use shardloom_protocol::call::{Executed, Given, GuestFailure, GuestReply};
 use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::trailers;
 
+use super::failures::Failed;
 use super::outcome::Outcome;
 use super::records::Called;
 use crate::server::latencies::{BUCKETS, bucket_of};
@@ -45,8 +46,8 @@ pub struct Tally {
     pub called: Called,
     /// When its shard turned to it.
     pub since: Instant,
-    /// Whether it has ended after its caller's deadline.
-    pub late: bool,
+    /// What has gone wrong, if anything has.
+    pub failed: Option<Box<Failed>>,
 }
 
 impl VersionCounts {
@@ -115,9 +116,11 @@ impl Tally {
     /// Counts the call, whose result may leave now.
     pub fn note(&self, outcome: &Outcome) {
         let took = self.since.elapsed();
-        self.called.ended(outcome, took);
-        let Some(failed) = judged(outcome) else { return };
-        let failed = failed || self.late;
+        self.called.ended(outcome, self.failed.as_deref(), took);
+        if judged(outcome).is_none() {
+            return;
+        }
+        let failed = self.failed.is_some();
         self.called.count(failed, took);
         self.counts.calls.fetch_add(1, Ordering::Relaxed);
         self.counts.errors.fetch_add(u64::from(failed), Ordering::Relaxed);
@@ -133,7 +136,7 @@ fn grpc_failed(reply: &GuestReply) -> bool {
 }
 
 /// Whether the version has failed; none if it has said nothing. That it refuses what a caller asks for is no error.
-fn judged(outcome: &Outcome) -> Option<bool> {
+pub fn judged(outcome: &Outcome) -> Option<bool> {
     match outcome {
         Outcome::Ran { given: Given::Before, .. } | Outcome::NotRun | Outcome::Lost => None,
         Outcome::Ran { answer: Ok(reply), .. } => {
@@ -144,6 +147,7 @@ fn judged(outcome: &Outcome) -> Option<bool> {
             Code::GuestTrap | Code::GuestLimit | Code::GuestTimeout | Code::NoResponse | Code::Internal => {
                 Some(true)
             }
+            Code::DeadlineExceeded if problem.executed == Executed::RolledBack => Some(true),
             _ => None,
         },
     }

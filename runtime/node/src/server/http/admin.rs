@@ -27,6 +27,9 @@ const OF_DATA: [(HeaderName, &str); 3] = [
     (header::CONTENT_TYPE, "application/octet-stream"),
 ];
 
+/// What a call is to show a workload as `authorization`, which here has a token of the cluster.
+const CALLER_AUTHORIZATION: HeaderName = HeaderName::from_static("shardloom-caller-authorization");
+
 /// Everything that is at the address for people, by the routes of the API.
 pub(super) fn routes_for_people(server: Arc<NodeServer>, open: Open, api: Router) -> Router {
     let rest = service_fn(move |request: Request| {
@@ -36,7 +39,7 @@ pub(super) fn routes_for_people(server: Arc<NodeServer>, open: Open, api: Router
     Router::new().route("/", get(page::first)).route("/page/{name}", get(page::file)).fallback_service(rest)
 }
 
-async fn answer(server: &Arc<NodeServer>, open: &Open, api: &mut Router, request: Request) -> Response {
+async fn answer(server: &Arc<NodeServer>, open: &Open, api: &mut Router, mut request: Request) -> Response {
     if let Err(problem) = strict::check(&request) {
         return problem.into_response();
     }
@@ -58,6 +61,9 @@ async fn answer(server: &Arc<NodeServer>, open: &Open, api: &mut Router, request
     match known(server, request.headers(), TokenRole::Caller).await {
         Err(problem) => problem.into_response(),
         Ok(_) => {
+            if let Some(shown) = request.headers_mut().remove(CALLER_AUTHORIZATION) {
+                request.headers_mut().insert(header::AUTHORIZATION, shown);
+            }
             let mut response = answered(api, request).await;
             let ours: HeaderMap = headers::own(response.headers());
             *response.headers_mut() = ours;

@@ -22,17 +22,19 @@ use super::{forwarded, grpc, headers, trailers};
 use crate::server::NodeServer;
 use crate::server::admission::Place;
 use crate::server::allow::{Identity, OWNERS_DECIDE_SINCE, Run, Way, allow};
+use crate::server::calls::deployed::not_deployed;
 use crate::server::calls::errand::Errand;
 use crate::server::calls::idempotency;
 use crate::server::calls::in_flight::{InFlight, Room};
 use crate::server::calls::outcome::{Answer, failure_code, failure_problem};
 use crate::server::calls::passing::TRAILERS_SINCE;
 use crate::server::calls::records::moment_now;
-use crate::server::calls::router::not_deployed;
 use crate::server::calls::trip::Taken;
+use crate::server::calls::version_counts::HTTP_ERRORS_FROM;
 use crate::server::problem::{Code, INVALID_TOKEN, Problem};
 use crate::server::traces::TracedCall;
 use crate::server::view::{View, Workload};
+use crate::server::workload_metrics::STATUS_5XX;
 
 /// Where calls go. What follows is taken apart by hand, since a key may hold any character, percent-encoded.
 pub const CALL_PREFIX: &str = "/v1/call/";
@@ -73,7 +75,7 @@ pub(super) fn respond(
     let view = server.fabric.view();
     // Names that nobody has deployed get no series of their own: callers must not be able to make any.
     if view.workloads.contains_key(workload) {
-        server.metrics.observe_call(workload, outcome, started.elapsed());
+        server.metrics.workloads.observe_call(workload, outcome, started.elapsed());
     }
     match result {
         Ok(answer) => answered(answer, default_type, &view),
@@ -98,6 +100,7 @@ pub(super) fn end_span(span: TracedCall, result: &Result<Answer, Problem>) {
 /// How a call has gone, in a word.
 fn outcome(result: &Result<Answer, Problem>) -> &'static str {
     match result {
+        Ok(Answer { said: Ok(reply), .. }) if reply.status >= HTTP_ERRORS_FROM => STATUS_5XX,
         Ok(Answer { said: Ok(_), .. }) => "ok",
         Ok(Answer { said: Err(failure), .. }) => failure_code(failure).name(),
         Err(problem) => problem.code.name(),

@@ -16,7 +16,7 @@ use super::auth::Open;
 use super::calls::{self, CALL_PREFIX};
 use super::cross_origin::{self, CrossOrigin};
 use super::refusals::Refusals;
-use super::{hosts, strict};
+use super::{access_log, hosts, strict};
 use crate::server::NodeServer;
 
 /// Answers all requests of clients; cheap to clone.
@@ -54,7 +54,11 @@ impl Service<Request> for Entrance {
     }
 
     fn call(&mut self, request: Request) -> Self::Future {
-        Box::pin(Arc::clone(&self.0).answer(request))
+        let routes = Arc::clone(&self.0);
+        if routes.server.http.get().is_some_and(|http| http.access_log) {
+            return Box::pin(access_log::logged(request, |request| routes.answer(request)));
+        }
+        Box::pin(routes.answer(request))
     }
 }
 

@@ -11,28 +11,33 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream::{self, BoxStream, StreamExt};
 use shardloom_api::logs::{LOGS, LogLine, LogNews, LogQuery};
+use shardloom_control::TokenRole;
 use shardloom_sharding::ids::NodeId;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::asked::query;
+use super::auth::Operator;
 use super::neighbours::Neighbours;
 use crate::server::NodeServer;
-use crate::server::guest_lines::{KEPT_MAX, Line};
+use crate::server::calls::failures::OTHER_FAILURE;
+use crate::server::guest_lines::KEPT_MAX;
 use crate::server::problem::Problem;
 
 /// The lines that are still to be sent.
 struct Rest {
     node: String,
     wanted: LogQuery,
-    kept: VecDeque<Arc<Line>>,
-    coming: Option<broadcast::Receiver<Arc<Line>>>,
+    kept: VecDeque<Arc<LogLine>>,
+    coming: Option<broadcast::Receiver<Arc<LogLine>>>,
+    role: TokenRole,
     server: Arc<NodeServer>,
 }
 
 /// `GET /v1/logs`
 pub async fn logs(
     State(server): State<Arc<NodeServer>>,
+    Operator(by): Operator,
     RawQuery(wanted): RawQuery,
     neighbours: Neighbours,
 ) -> Result<Response, Problem> {
@@ -42,12 +47,14 @@ pub async fn logs(
         false => Vec::new(),
     };
     let most = wanted.tail.unwrap_or(KEPT_MAX);
-    let (kept, coming) = server.guests.lines().follow(most, |line| is_wanted(&wanted, line));
+    let role = by.role();
+    let (kept, coming) = server.guests.lines().follow(most, |line| wanted.wants(&seen_by(role, line)));
     let rest = Rest {
         node: server.fabric.view().this_node.to_string(),
         kept: kept.into(),
         coming: wanted.follow.then_some(coming),
         wanted,
+        role,
         server,
     };
     let own = stream::unfold(rest, async |mut rest| Some((written(&rest.next().await?), rest)));
@@ -55,8 +62,16 @@ pub async fn logs(
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
 
-fn is_wanted(wanted: &LogQuery, line: &Line) -> bool {
-    wanted.wants(&line.workload, line.shard.0, line.level, &line.message)
+/// Keys may be secrets, as those of sessions are, and paths and a component's answers may hold them.
+fn seen_by(role: TokenRole, line: &LogLine) -> LogLine {
+    let mut line = line.clone();
+    if let Some(failure) = line.failure.as_mut().filter(|_| role < TokenRole::Deployer) {
+        (failure.key, failure.method) = (None, None);
+        if line.context == OTHER_FAILURE {
+            line.message = format!("{}: {}", failure.id, failure.outcome);
+        }
+    }
+    line
 }
 
 /// The lines of all other nodes, each in a stream of its own.
@@ -99,7 +114,7 @@ fn written(news: &LogNews) -> Bytes {
 impl Rest {
     async fn next(&mut self) -> Option<LogNews> {
         if let Some(line) = self.kept.pop_front() {
-            return Some(self.shown(&line));
+            return self.shown(&line);
         }
         let closing = self.server.closing().clone();
         loop {
@@ -109,8 +124,11 @@ impl Rest {
                 () = closing.cancelled() => return None,
             };
             match received {
-                Ok(line) if is_wanted(&self.wanted, &line) => return Some(self.shown(&line)),
-                Ok(_) => {}
+                Ok(line) => {
+                    if let Some(shown) = self.shown(&line) {
+                        return Some(shown);
+                    }
+                }
                 // Whoever reads too slowly is told so.
                 Err(RecvError::Lagged(missed)) => {
                     return Some(LogNews::Missed { node: self.node.clone(), missed });
@@ -120,16 +138,9 @@ impl Rest {
         }
     }
 
-    fn shown(&self, line: &Line) -> LogNews {
-        LogNews::Line(LogLine {
-            at_ms: line.at_ms,
-            node: self.node.clone(),
-            workload: line.workload.to_string(),
-            shard: line.shard.0,
-            level: line.level.to_owned(),
-            context: line.context.clone(),
-            message: line.message.clone(),
-            dropped: line.dropped,
-        })
+    /// The line as this reader may see it, if it is wanted.
+    fn shown(&self, line: &LogLine) -> Option<LogNews> {
+        let line = LogLine { node: self.node.clone(), ..seen_by(self.role, line) };
+        self.wanted.wants(&line).then(|| LogNews::Line(Box::new(line)))
     }
 }

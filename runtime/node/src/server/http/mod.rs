@@ -12,6 +12,7 @@
 //!   answers before the node takes part.
 
 pub mod access;
+mod access_log;
 mod admin;
 pub mod asked;
 pub mod audit;

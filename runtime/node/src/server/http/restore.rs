@@ -4,16 +4,18 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::Bytes;
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use shardloom_api::backup::Kept;
+use shardloom_api::objects::{Mended, ObjectQuery, REPLACED_BYTES_MAX};
 use shardloom_api::restore::{
     Begin, Done, GivenUp, Restore, RestoreStage, Restores, Shard, Step, StepName, Which,
 };
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{self, RestoreRows, RestoreShard, RestoreStep};
+use shardloom_protocol::shard_file::decode_rows;
 use shardloom_sharding::ids::ShardId;
 
 use super::asked::{Asked, Segment, query};
@@ -21,7 +23,7 @@ use super::auth::Operator;
 use super::backup::parse;
 use crate::server::allow::AllowedAct;
 use crate::server::problem::{Code, Problem};
-use crate::server::{NodeServer, deploy, restore, restoring};
+use crate::server::{NodeServer, deploy, objects, restore, restoring};
 
 /// `GET /v1/admin/restore`
 pub async fn show(server: Arc<NodeServer>, _: Asked) -> Result<Restores, Problem> {
@@ -41,8 +43,9 @@ fn numbered(restore: u64, backup: Digest) -> Restore {
 
 /// `POST /v1/admin/restore`
 pub async fn begin(server: Arc<NodeServer>, asked: Asked<(), Begin>) -> Result<Restore, Problem> {
-    let Begin { backup } = asked.body;
-    let restore = restoring::begin(&server, &asked.by, backup).await?;
+    let Begin { backup, only, undeployed_after } = asked.body;
+    let names = only.into_iter().map(|(name, kept)| (name, kept.0)).collect();
+    let restore = restoring::begin(&server, &asked.by, backup, names, undeployed_after).await?;
     Ok(numbered(restore, backup))
 }
 
@@ -88,6 +91,21 @@ pub async fn shard(
         _ => return Err(Problem::new(Code::BadRequest, "say by `restore` which restore the rows belong to")),
     };
     Ok(Json(Shard { shard: shard.0, state: stage }))
+}
+
+/// `PUT /v1/workloads/{name}/rows?key=KEY`
+pub async fn object(
+    State(server): State<Arc<NodeServer>>,
+    Operator(by): Operator,
+    Segment(name): Segment,
+    RawQuery(asked): RawQuery,
+    rows: Body,
+) -> Result<Json<Mended>, Problem> {
+    let ObjectQuery { key } = query(asked.as_deref().unwrap_or_default())?;
+    let bad = |error: &dyn std::fmt::Display| Problem::new(Code::BadRequest, format!("the rows: {error}"));
+    let rows = to_bytes(rows, REPLACED_BYTES_MAX).await.map_err(|error| bad(&error))?;
+    let rows = decode_rows(rows).map_err(|error| bad(&error))?;
+    Ok(Json(objects::replace(&server, &by, (&name, &key), rows).await?))
 }
 
 /// A step of a shard that is restored for itself.

@@ -9,6 +9,7 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use shardloom_api as api;
+use shardloom_objects::rows::Kind;
 
 use super::auth::{CATCH_UP_MAX, Open};
 use super::connection::Peer;
@@ -18,8 +19,9 @@ use super::{
     access, admin, audit, backup, calls, certificates, components, events, login, logs, messages, nodes,
     place, plans, repair, restore, secrets, settings, state, timers, traffic, web, weigher, why, workloads,
 };
-use crate::server::NodeServer;
 use crate::server::problem::{Code, Problem};
+use crate::server::timers::troubles::count_rows;
+use crate::server::{NodeServer, fullness};
 
 /// The routes of the address for people: no workload answers there.
 pub fn for_people(server: &Arc<NodeServer>) -> Router {
@@ -94,6 +96,8 @@ fn deploying(table: Table) -> Table {
         .answer(&api::objects::ROWS, workloads::rows)
         .serve(&api::place::PLACE, place::place)
         .answer(&api::objects::MEND, workloads::mend)
+        .answer(&api::objects::ERASE, workloads::erase)
+        .serve(&api::objects::REPLACE, restore::object)
         .answer(&api::secrets::LIST, secrets::list)
         .answer(&api::secrets::CHANGE, secrets::change)
         .answer(&api::timers::LIST, timers::list)
@@ -183,8 +187,20 @@ async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> Resp
 }
 
 async fn metrics(State(server): State<Arc<NodeServer>>) -> Response {
+    let reading = Arc::clone(&server);
+    // It may wait for the disk. If it fails, the figures are those of the scrape before.
+    let _ = tokio::task::spawn_blocking(move || observe_states(&reading)).await;
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([("content-type", kind)], server.metrics.to_text()).into_response()
+}
+
+fn observe_states(server: &NodeServer) {
+    let given_up = [
+        count_rows(server, &server.router.undelivered.given_up, Kind::MessageGivenUp as u8),
+        count_rows(server, &server.router.agenda.given_up, Kind::TimerGivenUp as u8),
+    ];
+    let used = fullness::own(server).into_iter().map(|one| (one.workload.clone(), fullness::share(&one)));
+    server.metrics.workloads.observe_states(given_up, &used.collect());
 }
 
 async fn unknown_route(uri: Uri) -> Problem {

@@ -23,7 +23,7 @@ use crate::server::problem::Problem;
 use crate::server::view::{Member, View, Workload};
 use crate::server::weigh::{self, Choice};
 use crate::server::{
-    build_survey, function_alarms, healing, health, messages, remedies, restoring, serving, timers,
+    build_survey, fullness, function_alarms, healing, health, messages, remedies, restoring, serving, timers,
 };
 
 /// A node by its id.
@@ -39,14 +39,15 @@ pub fn names(nodes: impl IntoIterator<Item = NodeId>) -> Vec<String> {
 /// `GET /v1/status`
 pub async fn status(server: Arc<NodeServer>, _: Asked) -> Result<Status, Problem> {
     let view = server.fabric.view();
-    let (serving, functions, builds, unhealed, clocks, timers, messages) = tokio::join!(
+    let (serving, functions, builds, unhealed, clocks, timers, messages, full) = tokio::join!(
         serving::survey(&server, &view),
         function_alarms::survey(&server, &view),
         build_survey::survey(&server, &view),
         healing::survey(&server, &view),
         server.clocks.survey(&*server.fabric, &view),
         timers::troubles::survey(&server, &view),
-        messages::troubles::survey(&server, &view)
+        messages::troubles::survey(&server, &view),
+        fullness::survey(&server, &view)
     );
     let alarms = weigher_alarm(&view).into_iter().chain(restoring::warning(&view));
     let alarms = alarms
@@ -55,6 +56,7 @@ pub async fn status(server: Arc<NodeServer>, _: Asked) -> Result<Status, Problem
         .chain(clocks)
         .chain(timers)
         .chain(messages)
+        .chain(full)
         .chain(server.certificate.warning(&view));
     let answered = answered(&view, &builds);
     let (health, troubles) = health::check(&view, &answered, clock::now());

@@ -16,8 +16,8 @@ use super::forwarded::Came;
 use super::hosts::{AtRoot, WEB_PREFIX};
 use super::{strict, web_key, web_session, web_stream};
 use crate::server::NodeServer;
+use crate::server::calls::deployed::not_deployed;
 use crate::server::calls::errand::Errand;
-use crate::server::calls::router::not_deployed;
 use crate::server::problem::{Code, Problem};
 use crate::server::view::View;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shardloom_api::moment::{CountedSince, Deployed, Since};
-use shardloom_api::objects::{ListQuery, Mend, Mended, Objects, Rows, RowsQuery};
+use shardloom_api::objects::{Erase, Erased, ListQuery, Mend, Mended, Objects, Rows, RowsQuery};
 use shardloom_api::workloads::{
     Canary, Deploy, Manifest, RollBackQuery, Spec, State, UndeployQuery, Undeployed, Version, VersionChange,
     VersionState, Workload, WorkloadDetails,
@@ -182,6 +182,7 @@ pub async fn deploy(server: Arc<NodeServer>, asked: Asked<(), Manifest>) -> Resu
     Ok(Deploy {
         name,
         version: deployed.version,
+        unchanged: deployed.is_unchanged,
         component: component.to_string(),
         canary: canary.map(|share| share.to_string()),
         require_labels,
@@ -190,6 +191,11 @@ pub async fn deploy(server: Arc<NodeServer>, asked: Asked<(), Manifest>) -> Resu
         differences: deployed.against.map(|against| against.differences),
         notes: deployed.notes,
     })
+}
+
+/// `POST /v1/workloads/{name}/erase`
+pub async fn erase(server: Arc<NodeServer>, asked: Asked<(), Erase>) -> Result<Erased, Problem> {
+    objects::erase(&server, &asked.by, &asked.parameter, &asked.body.key).await
 }
 
 /// `GET /v1/workloads/{name}/state`: also of a name that is not deployed now.

@@ -37,13 +37,15 @@ const CALL_MAX: Duration = Duration::from_secs(10);
 pub async fn deliver(server: &NodeServer, way: &Way) -> Result<Progress, Held> {
     let view = server.fabric.view();
     let Some(opened) = opened(server, &view, &way.from)? else { return Ok(Progress::Empty) };
-    let mut next = Parcel::oldest(AllRules, &*opened.view, way, view.origin())?;
+    let (from, to) = (&*way.from.workload, &*way.to);
+    let own_origin = view.origin_of(from);
+    let mut next = Parcel::oldest(AllRules, &*opened.view, way, own_origin)?;
     let mut aside = None;
     while let Some(parcel) = next {
-        if view.restores.under_way.is_some() {
+        if view.restores.holds(from) || view.restores.holds(to) {
             return Err(Held::Restoring);
         }
-        let void = parcel.void(|origin, known| view.is_deleted_since(&way.to, origin, known));
+        let void = parcel.void(|origin, known| view.is_deleted_since((from, to), origin, known));
         if !void.is_empty() {
             return write(server, &opened, &way.from, |_| Ok(void)).await.map(|()| Progress::Made);
         }
@@ -56,7 +58,7 @@ pub async fn deliver(server: &NodeServer, way: &Way) -> Result<Progress, Held> {
         }
         if way.shard != ASIDE {
             send(server, &view, way, &parcel).await?;
-            let (writes, progress) = parcel.confirmed(view.origin(), is_backup_made(server))?;
+            let (writes, progress) = parcel.confirmed(own_origin, is_backup_made(server))?;
             return write(server, &opened, &way.from, |_| Ok(writes)).await.map(|()| progress);
         }
         next = parcel.behind(&*opened.view)?;
@@ -77,11 +79,11 @@ pub fn is_backup_made(server: &NodeServer) -> bool {
 pub async fn release(server: &NodeServer, place: &Place) -> Result<(), Held> {
     loop {
         let view = server.fabric.view();
-        if view.restores.under_way.is_some() {
+        if view.restores.holds(&place.workload) {
             return Err(Held::Restoring);
         }
         let Some(opened) = opened(server, &view, place)? else { return Ok(()) };
-        let removals = outbox::released(&*opened.view, view.origin())?;
+        let removals = outbox::released(&*opened.view, view.origin_of(&place.workload))?;
         if removals.is_empty() {
             return Ok(());
         }

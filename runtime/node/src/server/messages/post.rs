@@ -47,7 +47,8 @@ struct Deployed {
     /// Each workload, and the entry by which its version runs.
     workloads: BTreeMap<String, u64>,
     erasures: Arc<Erasures>,
-    origin: u64,
+    /// The last restore that has ended.
+    restored: u64,
     is_restoring: bool,
 }
 
@@ -103,10 +104,10 @@ impl Shell<'_> {
         let deployed = Deployed {
             workloads: view.workloads.iter().map(|(name, found)| (name.clone(), found.activation)).collect(),
             erasures: Arc::clone(&view.erasures),
-            origin: view.origin(),
+            restored: view.restores.last_ended(),
             is_restoring: view.restores.under_way.is_some(),
         };
-        if deployed.origin != self.deployed.origin
+        if deployed.restored != self.deployed.restored
             || !deployed.workloads.keys().eq(self.deployed.workloads.keys())
         {
             // A restore brings messages that no call has sent here.

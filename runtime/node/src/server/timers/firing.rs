@@ -103,7 +103,7 @@ impl Shell<'_> {
 
     /// Opens the shards that this node has begun to serve, and the workloads that are deployed again.
     fn follow(&mut self, view: &View) {
-        let history = (view.origin(), self.server.router.time.times_set_back());
+        let history = (view.restores.last_ended(), self.server.router.time.times_set_back());
         if std::mem::replace(&mut self.history, history) != history {
             self.shards.clear();
         } else if !self.is_behind {

@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use shardloom_api::timers::{Act, Acted, Change, ListQuery, Timer as Row, Timers};
+use shardloom_control::Level;
 use shardloom_host::StateError;
 use shardloom_objects::key_layout::TIMERS;
-use shardloom_objects::timers::{EXPIRING, GIVEN_UP, MESSAGES, Timer, TimerName};
+use shardloom_objects::timers::{GIVEN_UP, Timer, TimerName, is_hosts};
 use shardloom_objects::waits::Circumstances;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
@@ -17,6 +18,7 @@ use shardloom_sharding::ids::NodeId;
 use tokio::time::Instant;
 
 use crate::server::allow::{AllowedAct, Identity};
+use crate::server::build_survey;
 use crate::server::calls::errand::Errand;
 use crate::server::calls::outcome::failure_problem;
 use crate::server::calls::trip::Taken;
@@ -28,6 +30,8 @@ use crate::server::pages::{self, PAGE_BYTES, Row as _};
 use crate::server::problem::{Code, Problem};
 use crate::server::state::ShardState;
 
+/// The level of formats from which on owners change a timer on the condition that it is given up.
+const GIVEN_UP_ALONE_SINCE: Level = Level(9);
 /// Timers of one page: with the longest bodies, still one message.
 const TIMERS_MAX: usize = 1_000;
 /// Timers of a page for which no number was given.
@@ -111,10 +115,8 @@ fn first(state: &dyn ShardState, ask: &TimersAsk) -> Result<Vec<TimerFound>, Sta
         let Some((last, _)) = rows.last() else { break };
         start = [&last[..], &[0]].concat().into();
         for (row, value) in rows {
-            // Those of the host's own are not shown: they stand for messages, and for values that expire.
-            let Some(name) =
-                TimerName::of_row(&row).filter(|name| ![EXPIRING, MESSAGES].contains(&name.name))
-            else {
+            // Those of the host's own are not shown: they stand for messages, for values that expire, and for erasures.
+            let Some(name) = TimerName::of_row(&row).filter(|name| !is_hosts(name.name)) else {
                 continue;
             };
             let value = if ask.given_up { state.get(&ask.workload, &name.row())? } else { Some(value) };
@@ -155,8 +157,14 @@ pub async fn change(
     workload: &str,
     change: Change,
 ) -> Result<Acted, Problem> {
-    let Change { key, name, act } = change;
+    let Change { key, name, act, given_up } = change;
+    if given_up {
+        let refused = |words| Problem::new(Code::Refused, format!("all timers that were given up: {words}"));
+        build_survey::reaches(server, GIVEN_UP_ALONE_SINCE).await.map_err(refused)?;
+    }
     let (act, words) = match act {
+        Act::Run if given_up => (TimerAct::RunGivenUp, "run"),
+        Act::Drop if given_up => (TimerAct::DropSetAside, "drop"),
         Act::Run => (TimerAct::RunNow, "run"),
         Act::Drop => (TimerAct::Drop, "drop"),
         Act::Unknown => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
+use shardloom_api::place::CallCause;
 use shardloom_host::{Request, StateError, StateView, Write};
 use shardloom_objects::inbox::{self, Arriving};
 use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, row};
@@ -13,6 +14,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::Run;
 
 use super::dividing::write;
+use super::failing::Stored;
 use super::timer::{Tried, done, stored_request};
 use super::writing::{Changes, SharedChange};
 use super::{Ended, Job, Opened, ShardTask, TaskContext, Wrote, outcome, placed};
@@ -44,7 +46,7 @@ impl ShardTask {
         let cluster = self.context.fabric.view();
         let new = move |view: &dyn StateView| {
             inbox::delivered(AllRules, view, delivery, |sent| {
-                !cluster.is_deleted_since(&workload.name, delivery.origin, sent.known)
+                !cluster.is_deleted_since((&delivery.from, &workload.name), delivery.origin, sent.known)
             })
         };
         self.arrive((job, workload, opened), None, Box::new(new), done()).await
@@ -122,7 +124,7 @@ impl ShardTask {
     pub(super) async fn next_message(
         &mut self,
         (job, workload, opened): (&Job, &AllowedRun, &Opened),
-        (key, now): (&str, u64),
+        (key, tries, now): (&str, u32, u64),
         view: Arc<dyn StateView>,
     ) -> Ended {
         let at = (job.permit.epoch(), workload.version);
@@ -141,7 +143,8 @@ impl ShardTask {
             Ok(()) => self.try_stored((job, workload, opened), request, view).await,
             Err(refusal) => Tried { warm: None, answer: Err(refusal.into()), writes: Vec::new() },
         };
-        let Some((run, why)) = self.how(workload, &answer) else {
+        let stored = Stored { cause: CallCause::Message, method: &message.method, tries };
+        let Some((run, why)) = self.how((workload, stored), &answer) else {
             return self.ended(workload, Ok(Wrote::Nothing), answer, at, opened.state.last());
         };
         let mut is_kept = run == Run::Done || writes.is_empty();
@@ -164,7 +167,8 @@ impl ShardTask {
         let mut written = write(&self.context, job, opened, changes, (at.1, &reply)).await;
         if let Err(NotWritten::TooLarge(words) | NotWritten::NoReceiver(words)) = &written {
             // It has no place for what it writes, or sends: a try that has failed.
-            let changes = ended_by(Run::Failed, Some(words.clone()));
+            let why = self.note_try(stored, Run::Failed, (Code::GuestLimit.name(), words));
+            let changes = ended_by(Run::Failed, Some(why));
             written = write(&self.context, job, opened, changes, (at.1, &done())).await;
             is_kept = false;
         }

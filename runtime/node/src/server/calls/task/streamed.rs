@@ -4,26 +4,29 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use shardloom_api::logs::Failure;
 use shardloom_host::{Broken, CallEnd, CallError, Request, StateView, Streams};
 use shardloom_objects::object::placed;
 use shardloom_protocol::call::GuestRequest;
-use shardloom_sharding::ids::ShardId;
 use shardloom_threads::follow;
 use tokio::sync::oneshot;
 
+use super::failing::evidence;
 use super::{
     Changes, Counts, Ended, Job, Opened, ShardTask, Warm, Wrote, holds_shard_max, outcome, to_host, write,
 };
 use crate::server::allow::AllowedRun;
+use crate::server::calls::failures::{Failed, of_request};
+use crate::server::calls::records::CallRecords;
 use crate::server::calls::version_counts::HTTP_ERRORS_FROM;
-use crate::server::guest_lines::GuestLines;
+use crate::server::problem::Code;
 
 /// A guest that passes bodies on.
 struct Streaming {
     warm: Warm,
-    lines: Arc<GuestLines>,
-    workload: String,
-    shard: ShardId,
+    records: Arc<CallRecords>,
+    /// What is noted if the response breaks off, but for why.
+    failed: Failed,
     /// Where the call is counted.
     counts: Option<Arc<Counts>>,
 }
@@ -40,11 +43,18 @@ impl ShardTask {
         let (epoch, version) = (warm.epoch, warm.edition.version);
         let started = Instant::now();
         let until = job.deadline.min(started + holds_shard_max(workload));
+        let last_words = warm.instance.last_words();
         let guest = Streaming {
             warm,
-            lines: Arc::clone(self.context.guests.lines()),
-            workload: workload.name.clone(),
-            shard: self.shard,
+            records: Arc::clone(&self.context.records),
+            failed: Failed {
+                workload: workload.name.clone(),
+                shard: self.shard,
+                what: Failure { version: Some(version), ..of_request(request, Code::NoResponse.name()) },
+                reason: String::new(),
+                evidence: String::new(),
+                is_named: false,
+            },
             counts: self.counts.clone(),
         };
         let (head, at_head) = oneshot::channel();
@@ -54,7 +64,7 @@ impl ShardTask {
             writes: Vec::new(),
         });
         self.load.ran(started.elapsed());
-        let answer = outcome::of_web(self.told(workload, result));
+        let answer = outcome::of_web(self.told(workload, result, || last_words));
         let written = match &answer {
             Ok(Ok(head)) if !writes.is_empty() && !request.is_preflight() => {
                 let writes = placed(workload.spec.state_scope, &request.key, writes);
@@ -87,18 +97,28 @@ impl Streaming {
         };
         let stream = Box::pin(self.warm.instance.stream(request, streams, until, view, told));
         let (ended, ()) = tokio::join!(stream, pass_on);
-        let Streaming { warm, lines, workload, shard, counts } = self;
-        if let (true, Some(counts)) = (begun, counts)
-            && matches!(ended, Err(Broken::Call(_) | Broken::GuestIdle(_)))
-        {
-            counts.broken_off();
-        }
+        let Streaming { warm, records, mut failed, counts } = self;
+        let last_words = warm.instance.last_words();
         drop(warm);
-        match ended {
+        let error = match &ended {
+            Ok(()) => return,
             // Before the head its caller hears of it.
-            Err(Broken::Call(error)) if begun => drop(lines.stopped(&workload, shard, &error)),
-            Err(broken) => tracing::debug!(workload, %shard, %broken, "a streamed response has broken off"),
-            Ok(()) => {}
+            Err(Broken::Call(error)) if begun => {
+                failed.reason = error.to_string();
+                Some(error)
+            }
+            Err(broken @ Broken::GuestIdle(_)) if begun => {
+                failed.reason = broken.to_string();
+                None
+            }
+            Err(broken) => {
+                return tracing::debug!(failed.workload, %failed.shard, %broken, "a streamed response has broken off");
+            }
+        };
+        if let Some(Err(problem)) = error.map(|error| outcome::sort(Err(error.clone()))) {
+            problem.code.name().clone_into(&mut failed.what.outcome);
         }
+        records.failures.note(&Failed { evidence: evidence(&last_words, error), ..failed });
+        counts.inspect(|counts| counts.broken_off());
     }
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom_api::place::CallCause;
 use shardloom_host::{HttpTarget, Request, StateView, Write};
 use shardloom_objects::expiring::next_alarm;
-use shardloom_objects::timers::{EXPIRING, MESSAGES, Timer, TimerName};
+use shardloom_objects::timers::{ERASING, EXPIRING, MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::{Given, GuestFailure, GuestReply};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::timers::{TimerAct, TimerTurn};
@@ -14,6 +15,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{Run, in_order};
 
 use super::dividing::{committed, write};
+use super::failing::{Stored, of_answer};
 use super::warm::{Answered, Ran, Warm};
 use super::writing::Changes;
 use super::{Ended, Job, Opened, ShardTask, TaskContext, Wrote, outcome, placed, trouble};
@@ -29,8 +31,6 @@ const FROM: &str = "shardloom-from";
 const AUTHORITY: &str = "shardloom";
 /// From here on a status of such a component says that it does not want the call.
 const REFUSED_FROM: u16 = 400;
-/// Characters of the reason that is kept of a run which has failed.
-const TROUBLE_MAX: usize = 300;
 
 impl ShardTask {
     /// Does what is to become of a timer of the call's key.
@@ -49,15 +49,23 @@ impl ShardTask {
         }
         let name = TimerName { key, name: &turn.name };
         let timer = match name.read(&*opened.view) {
-            Ok(timer) => timer,
+            Ok(timer) => timer.filter(|timer| match turn.act {
+                TimerAct::RunGivenUp => timer.schedule.given_up > 0,
+                TimerAct::DropSetAside => timer.schedule.due.is_none(),
+                TimerAct::Fire | TimerAct::RunNow | TimerAct::Drop => true,
+            }),
             Err(error) => return Ended { outcome: trouble(error, job), wrote: Wrote::Nothing, upto },
         };
         // Whoever was to fire it, or asks by hand, comes too late.
         let Some(timer) = timer else {
+            if turn.name == ERASING {
+                // The steps of an erasure come before each call, and so before this one.
+                return nothing(Ok(done()));
+            }
             return nothing(Err(GuestFailure::NotFound(format!("{key:?} has no timer {:?}", turn.name))));
         };
         let next = match (turn.act, self.context.time.now()) {
-            (TimerAct::Drop, _) => None,
+            (TimerAct::Drop | TimerAct::DropSetAside, _) => None,
             (_, None) => {
                 let words = "no majority of the voters has told yet what time it is for timers: try again in a moment";
                 let problem = Problem::new(Code::Overloaded, words).at(at.0);
@@ -66,7 +74,7 @@ impl ShardTask {
             (TimerAct::Fire, Some(now)) if timer.fires(AllRules, name.name, now) => {
                 let (call, due) = ((job, workload, opened), (name, timer, now));
                 return match name.name {
-                    MESSAGES => self.next_message(call, (key, now), view).await,
+                    MESSAGES => self.next_message(call, (key, due.1.schedule.tries + 1, now), view).await,
                     EXPIRING => {
                         // A step of the sweep comes before each call, and so before this one.
                         let writes = match next_alarm(&*opened.view, name.key) {
@@ -83,7 +91,7 @@ impl ShardTask {
                 };
             }
             (TimerAct::Fire, _) => return nothing(Ok(done())),
-            (TimerAct::RunNow, Some(now)) => Some(timer.brought_forward(now)),
+            (TimerAct::RunNow | TimerAct::RunGivenUp, Some(now)) => Some(timer.brought_forward(now)),
         };
         let written = change(&self.context, (job, opened), name, next.as_ref(), Vec::new()).await;
         let written = self.unless_deleted(job, written);
@@ -102,18 +110,22 @@ impl ShardTask {
         self.context.metrics.timers.observe(Duration::from_millis(late).as_secs_f64());
         let request = stored_request(workload, name.key, (&timer.method, &timer.body), Some(name.sender()));
         let Tried { warm, answer, writes } = self.try_stored((job, workload, opened), request, view).await;
-        let Some((run, why)) = self.how(workload, &answer) else {
+        let stored =
+            Stored { cause: CallCause::Timer, method: &timer.method, tries: timer.schedule.tries + 1 };
+        let Some((run, why)) = self.how((workload, stored), &answer) else {
             return self.ended(workload, Ok(Wrote::Nothing), answer, at, opened.state.last());
         };
         // Else the guest remembers what is not written.
         let mut is_kept = run == Run::Done || writes.is_empty();
-        let next = |run, trouble| timer.clone().after(run, trouble, self.context.time.now().unwrap_or(now));
+        let now = self.context.time.now().unwrap_or(now);
+        let next = |run, trouble| timer.clone().after(run, trouble, now);
         let kept =
             if run == Run::Done { placed(workload.spec.state_scope, name.key, writes) } else { Vec::new() };
         let mut written = change(&self.context, (job, opened), name, next(run, why).as_ref(), kept).await;
         if let Err(NotWritten::TooLarge(words) | NotWritten::NoReceiver(words)) = &written {
             // It has no place for what it writes, or sends: a run that has failed.
-            let aside = next(Run::Failed, Some(shortened(words)));
+            let aside =
+                next(Run::Failed, Some(self.note_try(stored, Run::Failed, (Code::GuestLimit.name(), words))));
             written = change(&self.context, (job, opened), name, aside.as_ref(), Vec::new()).await;
             is_kept = false;
         }
@@ -124,18 +136,28 @@ impl ShardTask {
         self.ended(workload, written, answer, at, opened.state.last())
     }
 
-    /// As [`how`]. While two versions are in use a refusal counts as a failure: the other one may have
+    /// As [`how`], and why it has failed if it has. While two versions are in use a refusal counts as a failure: the other one may have
     /// stored the call, and may run here by the next try.
-    pub(super) fn how(&self, workload: &Workload, answer: &Answered) -> Option<(Run, Option<String>)> {
+    pub(super) fn how(
+        &mut self,
+        (workload, stored): (&Workload, Stored<'_>),
+        answer: &Answered,
+    ) -> Option<(Run, Option<String>)> {
         let is_alone = || {
             let view = self.context.fabric.view();
             let now = view.workloads.get(&workload.name);
             now.is_none_or(|now| now.canary.is_none() && now.version == workload.version)
         };
-        match how(answer)? {
-            (Run::Refused, why) if answer.is_ok() && !is_alone() => Some((Run::Failed, why)),
-            ended => Some(ended),
-        }
+        let run = match how(answer)? {
+            Run::Done => return Some((Run::Done, None)),
+            Run::Refused if answer.is_ok() && !is_alone() => Run::Failed,
+            run => run,
+        };
+        let (outcome, why) = match answer {
+            Ok(answer) => of_answer(answer),
+            Err(problem) => (problem.code.name(), problem.detail.clone()),
+        };
+        Some((run, Some(self.note_try(stored, run, (outcome, &why)))))
     }
 
     /// Has the guest carry out a call that the state holds.
@@ -221,29 +243,15 @@ pub(super) fn stored_request(
     }
 }
 
-/// How a run has ended, and why it has failed if it has; none where that is this node's own trouble, so that it counts for
-/// nothing.
-fn how(answer: &Answered) -> Option<(Run, Option<String>)> {
+/// How a run has ended; none where that is this node's own trouble, so that it counts for nothing.
+fn how(answer: &Answered) -> Option<Run> {
     match answer {
-        Ok(Ok(reply)) if reply.status < REFUSED_FROM => Some((Run::Done, None)),
-        Ok(Ok(reply)) => {
-            let run = if reply.status < HTTP_ERRORS_FROM { Run::Refused } else { Run::Failed };
-            let said = String::from_utf8_lossy(&reply.body);
-            Some((run, Some(shortened(&format!("status {}: {said}", reply.status)))))
-        }
-        Ok(Err(failure)) => {
-            let problem = outcome::failure_problem(failure.clone());
-            Some((Run::Refused, Some(shortened(&format!("{}: {}", problem.code.name(), problem.detail)))))
-        }
+        Ok(Ok(reply)) if reply.status < REFUSED_FROM => Some(Run::Done),
+        Ok(Ok(reply)) if reply.status >= HTTP_ERRORS_FROM => Some(Run::Failed),
+        Ok(_) => Some(Run::Refused),
         Err(problem) if matches!(problem.code, Code::Internal | Code::Overloaded) => None,
         // It was not let in, and will not be.
-        Err(problem) if matches!(problem.code, Code::Forbidden | Code::BadRequest) => {
-            Some((Run::Refused, Some(shortened(&problem.detail))))
-        }
-        Err(problem) => Some((Run::Failed, Some(shortened(&problem.detail)))),
+        Err(problem) if matches!(problem.code, Code::Forbidden | Code::BadRequest) => Some(Run::Refused),
+        Err(_) => Some(Run::Failed),
     }
-}
-
-fn shortened(words: &str) -> String {
-    words.chars().take(TROUBLE_MAX).collect()
 }

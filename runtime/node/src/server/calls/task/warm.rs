@@ -8,8 +8,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use shardloom_host::Clock;
 use shardloom_host::Recipients;
 use shardloom_host::{
-    CallEnd, CallError, HandlerInstance, HttpTarget, Place, Reply, Request, Setting, SharedLog, SpanSink,
-    StateView, TimeoutKind, Write,
+    CallEnd, CallError, HandlerInstance, HttpTarget, Place, Request, Setting, SharedLog, SpanSink, StateView,
+    TimeoutKind, Write,
 };
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::trailers;
@@ -121,20 +121,9 @@ impl ShardTask {
         self.load.ran(started.elapsed());
         let (warm, CallEnd { result, writes }) = ended?;
         let is_late = is_callers && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
-        let answer = self.told(workload, result);
+        let answer = self.told(workload, result, || warm.instance.last_words());
         let answer = if is_late { answer.map_err(outcome::by_callers_deadline) } else { answer };
         Some(Ran { warm, answer: if is_web { outcome::of_web(answer) } else { answer }, writes })
-    }
-
-    /// What a call has come to. Of one that was ended in its midst more is in the guest's log, and its caller hears where.
-    pub(super) fn told(&self, workload: &Workload, result: Result<Reply, CallError>) -> Answered {
-        let noted = result.as_ref().err();
-        let noted =
-            noted.and_then(|error| self.context.guests.lines().stopped(&workload.name, self.shard, error));
-        outcome::sort(result).map_err(|mut problem| {
-            problem.detail.extend(noted.map(|place| format!(" ({place})")));
-            problem
-        })
     }
 
     /// Keeps the instance of a call for the next one, if it is fit for that.

@@ -1,6 +1,7 @@
 //! The changes of a call as the log takes them: with those of the rows that follow from them.
 
 use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::erasure;
 use shardloom_objects::expiring::with_expiry;
 use shardloom_objects::expiry::value_of;
 use shardloom_objects::timers::with_index;
@@ -42,7 +43,8 @@ pub(super) async fn write_undivided(
     reply: (u64, &GuestReply),
 ) -> Result<Wrote, NotWritten> {
     let receivers = receivers(context, &changes.writes).await?;
-    if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() {
+    let erases = erasure::asked_in(&changes.writes).is_some();
+    if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !erases {
         let writes = indexed(opened, changes.writes)?;
         let kept = (!changes.is_apart).then(|| to_keep(reply.1));
         return submit(context, job, opened, to_log(writes), kept).await;
@@ -75,6 +77,11 @@ async fn write_shared(
     let mut writes = opened.naming(&context.fabric.view()).named(AllRules, writes, receivers);
     if let Some(change) = change {
         writes.extend(change(&*opened.view, shared)?);
+    }
+    if let Some(key) = erasure::asked_in(&writes) {
+        opened.note_erasure()?;
+        let begun = erasure::begun(&*opened.view, key, context.time.now().unwrap_or(0))?;
+        writes.extend(begun);
     }
     let mut changes = indexed(opened, writes)?;
     let (served, mut growth) = (shared.uncounted.elapsed(), 0);

@@ -1,0 +1,84 @@
+//! Restores some workloads of a backup, in the place of what they keep at present, while all others go on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, ensure};
+use shardloom_api::backup::Kept;
+use shardloom_api::restore::{BEGIN, Begin};
+use shardloom_api::status::STATUS;
+use shardloom_objects::messages::sender_of_mark;
+use shardloom_protocol::kept::KeptName;
+
+use super::client::{Client, SLOW};
+use super::contents::Contents;
+use super::manifest::ShardEntry;
+use super::progress;
+use super::restore_steps::{Checked, Take, end, send_rows};
+use super::shard_work::each_shard;
+
+/// Gives the rows that a shard is to get.
+pub(super) type RowsOf<'a> = dyn Fn(&ShardEntry, &mut Take<'_>) -> anyhow::Result<()> + Sync + 'a;
+
+/// Restores these names with their rows as the backup has them; says how many rows that are.
+///
+/// # Errors
+/// As [`bring`].
+pub(super) fn restore(
+    client: &Client,
+    backup: &Checked,
+    names: &BTreeMap<String, KeptName>,
+) -> anyhow::Result<u64> {
+    let status = client.read(&STATUS)?.value;
+    backup.fits(status.shard_count)?;
+    let is_from_elsewhere = status.cluster_id != backup.manifest.cluster;
+    bring(client, backup, (names, None), &|entry, take| {
+        backup.directory.rows(entry, |row| {
+            let (name, key) = row.split_key()?;
+            // Senders that were never restored name their messages alike in all clusters: those of this one would pass for
+            // messages that have arrived.
+            let misleads = |(sender, origin)| origin == 0 && !names.contains_key(sender);
+            let is_left_out =
+                !names.contains_key(name) || is_from_elsewhere && sender_of_mark(&key).is_some_and(misleads);
+            if is_left_out { Ok(()) } else { take(row) }
+        })
+    })
+}
+
+/// Restores these names with the rows that `rows_of` gives, and reads them back; says how many there are.
+///
+/// # Errors
+/// They say whether anything was changed.
+pub(super) fn bring(
+    client: &Client,
+    backup: &Checked,
+    (names, undeployed_after): (&BTreeMap<String, KeptName>, Option<u64>),
+    rows_of: &RowsOf<'_>,
+) -> anyhow::Result<u64> {
+    let shards = &backup.manifest.shards;
+    let wanted = each_shard(shards, |entry| {
+        let mut wanted = Contents::default();
+        rows_of(entry, &mut |row| wanted.add(&row)).map(|()| wanted)
+    })?;
+    let needed: BTreeSet<_> = names.values().flat_map(KeptName::components).collect();
+    let of_use = backup.manifest.of_use();
+    backup.upload(client, &needed, |component| of_use.contains(component))?;
+    let only = names.iter().map(|(name, kept)| (name.clone(), Kept(kept.clone()))).collect();
+    let wait = progress::wait("every node compiles and tries what is restored");
+    let begun = client.ask(&BEGIN, "", &(), &Begin { backup: backup.digest, only, undeployed_after }, SLOW);
+    wait.finish_and_clear();
+    let restore = begun?.value.restore;
+
+    let bar = progress::count("shards restored", shards.len() as u64);
+    let brought = each_shard(shards.iter().zip(&wanted), |(entry, wanted)| {
+        if wanted.rows > 0 {
+            send_rows(client, (restore, entry.shard), |take| rows_of(entry, take))?;
+            let found = Contents::of_some(client, entry.shard, |name| names.contains_key(name))?;
+            ensure!(found == *wanted, "shard {} does not hold what the backup has", entry.shard);
+        }
+        bar.inc(1);
+        Ok(wanted.rows)
+    });
+    bar.finish_and_clear();
+    let ended = brought.and_then(|rows| end(client, restore).map(|()| rows.into_iter().sum()));
+    ended.context("the restore has begun, and not ended: the same command goes on with it")
+}

@@ -1,0 +1,274 @@
+//! `shardloom to-objects`: a workload that keeps its state by shard keeps it by key from then on.
+//!
+//! It is undeployed, backed up, and restored alone with its rows in their new places. So the state as it was is in a backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use clap::Args;
+use serde_json::json;
+use shardloom_api::backup::NAMES;
+use shardloom_api::status::STATUS;
+use shardloom_api::timers;
+use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
+use shardloom_objects::key_layout::split;
+use shardloom_objects::object::KEY_BYTES_MAX;
+use shardloom_objects::rescoping::Rescoping;
+use shardloom_protocol::grant::Grant;
+use shardloom_protocol::kept::{KeptName, KeptVersion, KeptWorkload};
+use shardloom_protocol::shard_file::StateRow;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::key::shard_of_str;
+
+use super::backup_dir::BackupDir;
+use super::client::{Client, SLOW};
+use super::question::{self, Reader};
+use super::restore_steps::{Checked, Take};
+use super::row_pattern::RowPattern;
+use super::shard_work::each_shard;
+use super::to_objects_plan::Plan;
+use super::{Global, backup, contents, output, restore_partial};
+
+/// The level of formats that it takes.
+const LEVEL: u32 = 9;
+
+/// Have a workload that keeps its state by shard keep it by key: each row goes to the object whose key is in its name.
+#[derive(Args)]
+#[command(
+    after_help = "First every row is checked, while the workload serves. Then it is undeployed, the cluster is backed up, and the workload
+comes back as a new version with --state-scope object. Its component finds each row under the same name, in the calls of that
+key alone. If it is interrupted, the same command goes on.
+
+In a pattern, {key} is the object's key, \\0 a zero byte, and * at either end any text. Where no pattern is given, rows are
+called '{key}' or '{key}\\0*', or are in buckets called '*/{key}'.
+
+Examples:
+  shardloom to-objects carts ./carts-by-shard
+  shardloom to-objects accounts ./before --row 'balance {key}' --row 'notes {key}' --check"
+)]
+pub struct ToObjects {
+    /// The workload.
+    name: String,
+    /// Where the backup goes: a directory that is not there yet, or empty.
+    directory: PathBuf,
+    /// How rows are called; may be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    row: Vec<RowPattern>,
+    /// How buckets are called whose rows all belong to one object; may be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    bucket: Vec<RowPattern>,
+    /// Say whether every row has an object, and change nothing.
+    #[arg(long)]
+    check: bool,
+    /// Go on without a question; without a terminal none is asked.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// Whose the rows of a workload are.
+struct Owners<'a> {
+    asked: &'a ToObjects,
+    /// The cluster's, where the built-in shard function places keys: then only a key of the row's shard can be its object.
+    shard_count: Option<u32>,
+}
+
+impl ToObjects {
+    pub(super) fn run(mut self, global: &Global) -> anyhow::Result<()> {
+        let (client, name) = (global.client()?, self.name.clone());
+        let name = &name;
+        let plan = match self.interrupted(&client)? {
+            Some(plan) => {
+                self.complete_patterns(&plan.kept)?;
+                plan
+            }
+            None => {
+                let (plan, senders) = self.plan(&client)?;
+                self.complete_patterns(&plan.kept)?;
+                let objects = self.count_objects(&client, &plan.kept)?;
+                if self.check {
+                    let told = || {
+                        format!(
+                            "every row of {name} belongs to one of {objects} object(s); nothing was changed"
+                        )
+                    };
+                    return global.output().print(&json!({ "name": name, "objects": objects }), told);
+                }
+                self.ask(objects, &senders)?;
+                plan.write(&BackupDir::create(&self.directory)?)?;
+                client.ask(&UNDEPLOY, name, &UndeployQuery { delete_state: false }, &(), SLOW)?;
+                plan
+            }
+        };
+        if let Some(directory) = BackupDir::unfinished(&self.directory) {
+            let deployed = BTreeMap::from([(name.clone(), KeptName::Deployed(plan.kept))]);
+            backup::make(&client, &directory, deployed).with_context(|| {
+                format!("{name} is undeployed, and its state is as it was: the same command goes on")
+            })?;
+        }
+        let backup = Checked::open(&self.directory)?;
+        let (version, rows) = self.bring_back(&client, &backup)?;
+        Plan::remove(&backup.directory)?;
+        if !plan.was_paused {
+            client.ask(&timers::RESUME, name, &(), &(), SLOW)?;
+        }
+        let left = backup.left(&client, &BTreeMap::from([(name.clone(), KeptName::Rows)]));
+        global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": left.paused }), || {
+            format!(
+                "{name} version {version} keeps a state for each key. Deploy it with --state-scope object from here on; {} has \
+                 its state as it was{}",
+                self.directory.display(),
+                left.told()
+            )
+        })
+    }
+
+    /// The plan in the directory, if the workload is undeployed since, or in the midst of its restore.
+    fn interrupted(&self, client: &Client) -> anyhow::Result<Option<Plan>> {
+        let Some(plan) = Plan::read(&self.directory).filter(|_| !self.check) else { return Ok(None) };
+        let is_meant = plan.name == self.name && plan.cluster == client.read(&STATUS)?.value.cluster_id;
+        let is_deployed = client.read(&LIST)?.value.iter().any(|workload| workload.name == self.name);
+        Ok((is_meant && !is_deployed).then_some(plan))
+    }
+
+    /// Takes the usual patterns where none is given.
+    fn complete_patterns(&mut self, kept: &KeptWorkload) -> anyhow::Result<()> {
+        if self.row.is_empty() && self.bucket.is_empty() {
+            // Any name fits `{key}`, and only the built-in function can tell that it is no key.
+            ensure!(
+                current(kept)?.shard_function.is_none(),
+                "{} has a shard function of its own: say by --row or --bucket where the key is in the names of its rows",
+                self.name
+            );
+            let known = |pattern: &str| pattern.parse().expect("it is a pattern");
+            (self.row, self.bucket) = (vec![known("{key}"), known("{key}\\0*")], vec![known("*/{key}")]);
+        }
+        Ok(())
+    }
+
+    /// Asks a person; a script is told of the senders.
+    fn ask(&self, objects: usize, senders: &[String]) -> anyhow::Result<()> {
+        let name = &self.name;
+        if !senders.is_empty() {
+            output::say(format!(
+                "shardloom: {} cannot send to {name} meanwhile: see `shardloom messages NAME --given-up` afterwards",
+                senders.join(", ")
+            ));
+        }
+        if Reader::of(self.yes) == Reader::Nobody {
+            return Ok(());
+        }
+        question::go_on(&format!(
+            "{name} becomes {objects} object(s), each of which sees its own rows alone. It takes no calls until that is done."
+        ))
+    }
+
+    /// Says what is deployed, and which other workloads may send it messages.
+    fn plan(&self, client: &Client) -> anyhow::Result<(Plan, Vec<String>)> {
+        let (name, status) = (&self.name, client.read(&STATUS)?.value);
+        let level = status.formats.map_or(0, |formats| formats.level);
+        ensure!(
+            level >= LEVEL,
+            "this takes formats of level {LEVEL}: upgrade all nodes of the cluster first"
+        );
+        let mut names = client.read(&NAMES)?.value;
+        let Some(KeptName::Deployed(kept)) = names.remove(name).map(|kept| kept.0) else {
+            bail!("there is no workload {name:?}: `shardloom workloads` lists them");
+        };
+        ensure!(kept.canary.is_none(), "{name} has a canary: promote it or roll it back first");
+        let grant = Grant::Call { workload: name.clone() };
+        names.retain(|_, other| match &other.0 {
+            KeptName::Deployed(other) => current(other).is_ok_and(|spec| spec.grants.contains(&grant)),
+            _ => false,
+        });
+        let was_paused = client.read_of(&SHOW, name)?.value.workload.paused;
+        let plan = Plan { cluster: status.cluster_id, name: name.clone(), was_paused, kept };
+        Ok((plan, names.into_keys().collect()))
+    }
+
+    /// Finds the object of every row, and says how many there are.
+    fn count_objects(&self, client: &Client, kept: &KeptWorkload) -> anyhow::Result<usize> {
+        let (name, shard_count) = (&self.name, client.read(&STATUS)?.value.shard_count);
+        let owners = self.owners(kept, shard_count)?;
+        let objects = each_shard(0..shard_count, |shard| {
+            let mut objects = BTreeSet::new();
+            contents::each_row(client, shard, |row| {
+                let (of, key) = row.split_key()?;
+                if of == name && split(&key).is_some() {
+                    objects.insert(owners.of(shard, &key)?);
+                }
+                Ok(())
+            })?;
+            Ok(objects.len())
+        });
+        Ok(objects.context("nothing was changed")?.into_iter().sum())
+    }
+
+    fn owners(&self, kept: &KeptWorkload, shard_count: u32) -> anyhow::Result<Owners<'_>> {
+        let spec = current(kept)?;
+        ensure!(spec.state_scope == StateScope::Shard, "{} keeps a state for each key already", self.name);
+        Ok(Owners { asked: self, shard_count: spec.shard_function.is_none().then_some(shard_count) })
+    }
+
+    /// Says as which version, and with how many rows.
+    fn bring_back(&self, client: &Client, backup: &Checked) -> anyhow::Result<(u64, u64)> {
+        let name = &self.name;
+        let Some(KeptName::Deployed(mut kept)) = backup.names().remove(name) else {
+            bail!("{} is no backup of {name}", self.directory.display());
+        };
+        let owners = self.owners(&kept, backup.manifest.shard_count)?;
+        let mut spec = current(&kept)?.clone();
+        spec.state_scope = StateScope::Object;
+        let version = kept.newest + 1;
+        // No rollback can go to a version by shard.
+        kept.versions = vec![KeptVersion { version, before: None, spec }];
+        (kept.current, kept.newest) = (version, version);
+        let names = BTreeMap::from([(name.clone(), KeptName::Deployed(kept))]);
+        let rows = restore_partial::bring(client, backup, (&names, Some(version - 1)), &|entry, take| {
+            let mut rescoping = Rescoping::default();
+            backup.directory.rows(entry, |row| match row.split_key()? {
+                (of, key) if of == name => give(
+                    name,
+                    rescoping.row((key, row.value.clone()), |key| owners.of(entry.shard, key))?,
+                    take,
+                ),
+                _ => Ok(()),
+            })?;
+            give(name, rescoping.end()?, take)
+        })?;
+        Ok((version, rows))
+    }
+}
+
+fn current(kept: &KeptWorkload) -> anyhow::Result<&WorkloadSpec> {
+    Ok(&kept.version(kept.current).context("it has no current version")?.spec)
+}
+
+fn give(workload: &str, rows: Vec<(Bytes, Bytes)>, take: &mut Take<'_>) -> anyhow::Result<()> {
+    rows.into_iter().try_for_each(|(key, value)| take(StateRow::of(workload, &key, value)))
+}
+
+impl Owners<'_> {
+    /// The object of a value on a shard. Nothing is guessed: exactly one key has to fit.
+    fn of(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
+        let (bucket, name) = split(row).context("a row is no value")?;
+        let by_bucket =
+            bucket.iter().flat_map(|bucket| self.asked.bucket.iter().flat_map(|one| one.keys(bucket)));
+        let mut keys: BTreeSet<&str> = by_bucket.collect();
+        if keys.is_empty() {
+            keys.extend(self.asked.row.iter().flat_map(|pattern| pattern.keys(name)));
+        }
+        let is_here = |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
+        keys.retain(|key| key.len() <= KEY_BYTES_MAX && is_here(key));
+        let shown = || {
+            let bucket = bucket.map(|bucket| format!(" in the bucket {:?}", String::from_utf8_lossy(bucket)));
+            format!("the row {:?}{}", String::from_utf8_lossy(name), bucket.unwrap_or_default())
+        };
+        match Vec::from_iter(keys)[..] {
+            [key] => Ok(key.to_owned()),
+            [] => bail!("no pattern finds a key of this shard in {}: give --row or --bucket for it", shown()),
+            ref keys => bail!("{} may belong to each of {keys:?}: give patterns that leave one", shown()),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! `shardloom health`: whether the node on this machine is ready. It is for containers, which have no other program to ask by.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use serde_json::json;
+use shardloom_api::health::READYZ;
+use shardloom_cli::Global;
+
+use super::node::read_file;
+use crate::server::config::Listen;
+
+/// Say whether the node on this machine is ready, without a token: by the exit code, 0 or 1.
+#[derive(Args)]
+#[command(
+    after_help = "Without --server it asks where the node's environment or configuration file has it listen, and takes whatever certificate it has.
+
+Example:
+  shardloom health"
+)]
+pub(super) struct Health {
+    /// Where the node listens for clients [default: 127.0.0.1:7080]
+    #[arg(long, env = "SHARDLOOM_HTTP", value_name = "ADDR")]
+    http: Option<SocketAddr>,
+    /// The node's configuration file.
+    #[arg(long, env = "SHARDLOOM_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl Health {
+    pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client_of_own(reached_at(self.listens()?))?;
+        let server = client.servers().join(", ");
+        ensure!(client.answers(&READYZ), "{server} is not ready, or does not answer: see the node's log");
+        global.output().print(&json!({ "ready": true }), || "ready".to_owned())
+    }
+
+    fn listens(&self) -> anyhow::Result<SocketAddr> {
+        let (None, Some(path)) = (self.http, &self.config) else {
+            return Ok(self.http.unwrap_or(Listen::default().http));
+        };
+        let listen = read_file(path)?.remove("listen").map(|listen| listen.try_into::<Listen>()).transpose();
+        Ok(listen.with_context(|| path.display().to_string())?.unwrap_or_default().http)
+    }
+}
+
+/// Where a node that listens there is reached from its own machine. Its kernel may lack IPv6, or have it alone.
+fn reached_at(listens: SocketAddr) -> SocketAddr {
+    if !listens.ip().is_unspecified() {
+        return listens;
+    }
+    let at = |ip: IpAddr| SocketAddr::new(ip, listens.port());
+    let (v4, v6) = (at(Ipv4Addr::LOCALHOST.into()), at(Ipv6Addr::LOCALHOST.into()));
+    if listens.is_ipv6() && TcpStream::connect(v6).is_ok() { v6 } else { v4 }
+}
