@@ -198,6 +198,13 @@ static inline bool sl_not_taken(sl_refusal *refusal, shardloom_shard_store_store
   return false;
 }
 
+// Erases the object of the call once the call has replied: its values, its timers, the messages that wait for it, and the replies of
+// earlier calls. What this call writes goes, too; the messages that it sends arrive. It is refused where the state belongs to the shard.
+static inline bool sl_erase(sl_refusal *refusal) {
+  shardloom_shard_store_store_error_t error;
+  return shardloom_shard_erasure_erase(&error) || sl_not_taken(refusal, &error);
+}
+
 // Timers: calls that the workload makes to itself later. Each belongs to the key of the call that sets it, and has a name there.
 // They are kept or taken back with what the call writes. Names and methods must be UTF-8.
 

@@ -52,3 +52,8 @@ func Send(key, method string, body []byte) error { return host.Send("", key, met
 func SendTo(workload, key, method string, body []byte) error {
 	return host.Send(workload, key, method, body)
 }
+
+// Erase has the object of the call forgotten once the call has replied: its values, its timers, the messages that wait for it, and the
+// replies of earlier calls. What this call writes goes, too; the messages that it sends arrive. It is refused where the state belongs
+// to the shard.
+func Erase() error { return host.Erase() }

@@ -22,9 +22,9 @@ HERE = Path(__file__).resolve().parent
 WORLDS = {"Handler": "shard-handler", "IncomingHandler": "http-proxy"}
 #: What is behind the name of a world, in this order, for modules that import any of these.
 MORE = {
-    "shard-handler": {"-timed": {f"shardloom_guest.{name}" for name in ["timers", "messages", "expiry"]}},
+    "shard-handler": {"-timed": {f"shardloom_guest.{name}" for name in ["timers", "messages", "expiry", "erasure"]}},
     "http-proxy": {
-        "-placed": {f"shardloom_http.{name}" for name in ["where", "timers", "messages", "expiry"]},
+        "-placed": {f"shardloom_http.{name}" for name in ["where", "timers", "messages", "expiry", "erasure"]},
         "-sending": {"shardloom_http.fetch"},
     },
 }

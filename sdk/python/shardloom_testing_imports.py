@@ -131,7 +131,7 @@ class Host:
     def _change(self, word: str, *values: Value) -> list[bytes | None]:
         if self.buckets.closed:
             raise Err(CLOSED())
-        if self.full and word not in ("delete", "cancel-timer"):
+        if self.full and word not in ("delete", "cancel-timer", "erase"):
             raise Err(QUOTA_EXCEEDED())
         try:
             return pipe.ask(word, *values)
@@ -223,6 +223,7 @@ def install(world: Host) -> None:
         "wit_world.imports.expiry",
         set=lambda bucket, key, value, after: world._change("set-for", bucket, _bytes(key), _bytes(value), after),
     )
+    erasure = _module("wit_world.imports.erasure", erase=lambda: world._change("erase"))
     info = _module("wit_world.imports.shard_info", Place=Place, current=lambda: world.place)
     logging = _module("wit_world.imports.logging", Level=Level, log=lambda *line: world.logged.append(line))
     settings = _module("wit_world.imports.wasi_config_store", get=lambda key: world.config.get(key))
@@ -233,6 +234,7 @@ def install(world: Host) -> None:
         calendar=calendar,
         messages=messages,
         expiry=expiry,
+        erasure=erasure,
         shard_info=info,
         logging=logging,
         wasi_config_store=settings,

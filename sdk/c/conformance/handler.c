@@ -148,6 +148,11 @@ static bool timers(sl_request *request, sl_reply *reply, sl_failure *failure) {
   return sl_reply_take_json(reply, json);
 }
 
+static bool erase(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  (void)request;
+  return sl_erase(failure) && sl_reply_empty(reply);
+}
+
 static bool cancel(sl_request *request, sl_reply *reply, sl_failure *failure) {
   (void)request;
   bool found;
@@ -201,7 +206,7 @@ static const struct {
     {"rollback", rollback}, {"invalid", invalid}, {"not-found", not_found}, {"conflict", conflict}, {"failed", failed},
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
-    {"spin", spin},       {"alloc", alloc},
+    {"spin", spin},       {"alloc", alloc},     {"erase", erase},
 };
 
 static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *failure) {
@@ -210,7 +215,7 @@ static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *f
   }
   return sl_no_method(failure, request->method,
                       "echo, put, get, delete, scan, rollback, invalid, not-found, conflict, failed, large, place, config, "
-                      "later, repeat, timers, cancel, send, log, trap, spin, alloc");
+                      "later, repeat, timers, cancel, erase, send, log, trap, spin, alloc");
 }
 
 SL_SERVE(answer_by_method)

@@ -151,6 +151,8 @@ static void timers(call *call) {
   sl_respond_take_json(call->response, 200, json);
 }
 
+static void erase(call *call) { sl_erase(call->response); }
+
 static void cancel(call *call) {
   bool found;
   if (sl_timer_cancel(sl_c("later"), &found, call->response)) sl_respond(call->response, 200, found ? "true" : "false");
@@ -196,7 +198,7 @@ static const struct {
     {"rollback", rollback}, {"invalid", invalid}, {"not-found", not_found}, {"conflict", conflict}, {"failed", failed},
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
-    {"spin", spin},       {"alloc", alloc},
+    {"spin", spin},       {"alloc", alloc},     {"erase", erase},
 };
 
 static void answer_by_method(call *call, sl_bytes method) {

@@ -127,6 +127,10 @@ bool shardloom_shard_store_delete(sl_bytes *key, shardloom_shard_store_store_err
   return world_stored(WORLD_WRITE("delete", WORLD_NONE, *key), error);
 }
 
+bool shardloom_shard_erasure_erase(shardloom_shard_store_store_error_t *error) {
+  return world_stored(world_write("erase", NULL, 0), error);
+}
+
 void shardloom_shard_store_scan(sl_bytes *start, sl_bytes *end, uint32_t limit, shard_handler_list_tuple2_list_u8_list_u8_t *page) {
   world_said said = WORLD_ASK("scan", *start, end ? *end : WORLD_NONE, world_decimal(limit));
   page->len = said.len / 2;

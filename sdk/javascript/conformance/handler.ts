@@ -15,6 +15,7 @@ import {
   state,
   text,
 } from "../src/index.js";
+import { erase } from "../src/erasure.js";
 import * as messages from "../src/messages.js";
 import * as timers from "../src/timers.js";
 
@@ -58,6 +59,7 @@ export const handler = methods({
   repeat: (request) => timers.repeat("later", { every: "1 second", first: "00:00", zone: request.text() }, "put", "fired"),
   timers: () => json(timers.all().map((timer) => timer.name)),
   cancel: () => text(String(timers.cancel("later"))),
+  erase,
   send: ({ key, body }) => messages.send(`${key}-sent`, "put", body),
   log: (request) => log.info(request.text(), "conformance"),
   trap: () => {

@@ -1,6 +1,7 @@
 // The conformance guest of wasi:http in TypeScript; ../../CONFORMANCE.md says what each method does.
 
 import { bucket, config, HttpError, log, Request, Response, serve } from "../src/http.js";
+import { erase } from "../src/erasure.js";
 import * as messages from "../src/messages.js";
 import { place } from "../src/place.js";
 import * as timers from "../src/timers.js";
@@ -55,6 +56,10 @@ const methods: Record<string, (request: Request, key: string) => Response | stri
   },
   timers: () => Response.json(timers.all().map((timer) => timer.name)),
   cancel: () => String(timers.cancel("later")),
+  erase: () => {
+    erase();
+    return "";
+  },
   send: ({ body }, key) => {
     const other = `${key}-sent`;
     messages.send(other, `/${encodeURIComponent(other)}/put`, body);

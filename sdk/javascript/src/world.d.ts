@@ -81,6 +81,12 @@ declare module "shardloom:shard/expiry@0.1.0" {
   export function set(bucket: string | null, key: Uint8Array, value: Uint8Array, after: number): void;
 }
 
+/** Has an object forgotten. */
+declare module "shardloom:shard/erasure@0.1.0" {
+  /** Erases the object of the call, once the call has replied. Throws with a StoreError. */
+  export function erase(): void;
+}
+
 /** Where and as what the guest runs. */
 declare module "shardloom:shard/shard-info@0.1.0" {
   export interface Place {

@@ -68,7 +68,7 @@ test("an exception names files and lines as they were written", { skip }, async 
   }
 });
 
-test("a component imports the interfaces of timers, messages and expiry only if its handler uses them", { skip }, async () => {
+test("a component imports the interfaces of timers, messages, expiry and erasure only if its handler uses them", { skip }, async () => {
   const project = await mkdtemp(join(tmpdir(), "shardloom-"));
   try {
     for (const style of ["@shardloom/guest", "@shardloom/guest/http"]) {
@@ -76,11 +76,12 @@ test("a component imports the interfaces of timers, messages and expiry only if 
       const timed = `import { cancel } from "@shardloom/guest/timers";\n${plain.replace('""', 'String(cancel("a"))')}`;
       const sending = `import { send } from "@shardloom/guest/messages";\n${plain.replace('""', 'send("a", "b")')}`;
       const expiring = `import { after } from "@shardloom/guest/expiry";\n${plain.replace('""', "String(after(1))")}`;
-      for (const [source, expected] of [[plain], [timed, "timers"], [sending, "messages"], [expiring, "expiry"]]) {
+      const erasing = `import { erase } from "@shardloom/guest/erasure";\n${plain.replace('""', "erase()")}`;
+      for (const [source, expected] of [[plain], [timed, "timers"], [sending, "messages"], [expiring, "expiry"], [erasing, "erasure"]]) {
         await put(join(project, "handler.js"), source);
         assert.equal(await build(project), "");
         const built = await readFile(join(project, "out.wasm"));
-        for (const name of ["timers", "calendar", "messages", "expiry"]) {
+        for (const name of ["timers", "calendar", "messages", "expiry", "erasure"]) {
           assert.equal(built.includes(`shardloom:shard/${name}@0.1.0`), name === expected, `${name}: ${source}`);
         }
       }

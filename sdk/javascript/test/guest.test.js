@@ -5,6 +5,7 @@ import { beforeEach, test } from "node:test";
 
 import * as guest from "../src/index.js";
 import { Conflict, Failed, Invalid, json, methods, NotFound, reply, Request, serve, state } from "../src/index.js";
+import { erase } from "../src/erasure.js";
 import * as expiry from "../src/expiry.js";
 import * as messages from "../src/messages.js";
 import * as timers from "../src/timers.js";
@@ -310,6 +311,10 @@ test("a timer that is due when a value expires finds it gone", async () => {
   });
   world.call(handler, "key");
   assert.deepEqual((await world.advance(2000)).map((reply) => reply.text), ["here", "gone"]);
+});
+
+test("nothing is erased where the state belongs to the shard", () => {
+  assert.throws(() => world.call(serve(erase), "key"), { tag: "invalid", val: /state-scope object/ });
 });
 
 test("a copy of a value that expires stays", async () => {

@@ -44,6 +44,7 @@ class World {
       },
     };
     this.expiring = { set: (bucket, key, value, after) => void this.write("set-for", bucket, key, value, BigInt(after)) };
+    this.erasing = { erase: () => void change("erase") };
     this.info = { current: () => ({ ...this.place }) };
     this.logging = { log: (level, context, message) => this.logged.push({ level, context, message }) };
     this.keyvalue = {

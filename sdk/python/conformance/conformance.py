@@ -21,6 +21,7 @@ from shardloom_guest import (
     state,
     timers,
 )
+from shardloom_guest.erasure import erase
 
 
 def echo(request: Request) -> Reply:
@@ -141,6 +142,7 @@ Handler = methods(
         "repeat": repeat,
         "timers": tell_timers,
         "cancel": cancel,
+        "erase": lambda _: erase(),
         "send": send,
         "log": log_body,
         "trap": trap,

@@ -6,6 +6,7 @@ from datetime import timedelta
 from urllib.parse import quote
 
 from shardloom_http import Bucket, HttpError, Request, Response, config, json_response, log, messages, serve, timers
+from shardloom_http.erasure import erase as erase_object
 from shardloom_http.where import place
 
 kept = Bucket("kept")
@@ -86,6 +87,11 @@ def cancel(_request: Request, _key: str) -> str:
     return "true" if timers.cancel("later") else "false"
 
 
+def erase(_request: Request, _key: str) -> str:
+    erase_object()
+    return ""
+
+
 def send(request: Request, key: str) -> str:
     to = f"{key}-sent"
     messages.send(to, f"/{quote(to, safe='')}/put", request.body)
@@ -138,6 +144,7 @@ METHODS = {
     "repeat": repeat,
     "timers": tell_timers,
     "cancel": cancel,
+    "erase": erase,
     "send": send,
     "log": log_body,
     "trap": trap,

@@ -22,6 +22,7 @@ from shardloom_guest import (
     Reply,
     Request,
     Sender,
+    erasure,
     expiry,
     json_reply,
     messages,
@@ -331,6 +332,12 @@ class Clock(Case):
         self.assertEqual(world.call(serve(tell), "key").body, b"1896912000 2030-02-10 00:00:00 2030")
         self.assertNotEqual(round(time.time()), world.now())
         self.assertIsInstance(datetime.min, datetime)
+
+
+class Erasure(Case):
+    def test_nothing_is_erased_where_the_state_belongs_to_the_shard(self) -> None:
+        with self.assertRaisesRegex(Refused, "state-scope object"):
+            world.call(serve(lambda _: erasure.erase()), "key")
 
 
 class Expiry(Case):

@@ -70,6 +70,10 @@ pub(crate) trait Host {
     /// Writes a value that is gone after so long, or refuses to and leaves all as it was.
     fn set_for(&self, key: &[u8], value: &[u8], after: Duration) -> Result<(), StateError>;
 
+    /// Has the call's object erased, or refuses to. In a component it is a function of `imports`, as `repeat_timer` is.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn erase(&self) -> Result<(), StateError>;
+
     /// Removes a key and its value, or refuses to and leaves all as it was.
     fn delete(&self, key: &[u8]) -> Result<(), StateError>;
 

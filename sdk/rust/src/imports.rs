@@ -22,7 +22,7 @@ pub mod bindings {
 }
 
 use bindings::exports::shardloom::shard::handler;
-use bindings::shardloom::shard::{calendar, expiry, messages, shard_info, store, timers};
+use bindings::shardloom::shard::{calendar, erasure, expiry, messages, shard_info, store, timers};
 use bindings::wasi::{config, logging::logging};
 
 /// Answers one request by a handler.
@@ -146,6 +146,14 @@ pub(crate) fn repeat_timer(
     let Dates { every, first, zone } = dates;
     let dates = calendar::Dates { every: every.into(), first: first.into(), zone: zone.into() };
     calendar::repeat(name, &dates, method, body).map_err(no_timer)
+}
+
+/// Has the call's object erased, or refuses to.
+pub(crate) fn erase() -> Result<(), StateError> {
+    erasure::erase().map_err(|error| match error {
+        store::StoreError::TooLarge(words) => StateError::Invalid(words),
+        error => refused(error),
+    })
 }
 
 fn milliseconds(time: Duration) -> u64 {

@@ -113,6 +113,18 @@ impl State {
         self.host.set_for(key.as_ref(), value.as_ref(), after)
     }
 
+    /// Erases the object of the call once the call has replied: its values, its timers, the messages that wait for it, and the
+    /// replies of earlier calls. What this call writes goes, too; the messages that it sends arrive.
+    ///
+    /// # Errors
+    /// [`StateError::Invalid`] where the state belongs to the shard.
+    pub fn erase(&mut self) -> Result<(), StateError> {
+        #[cfg(target_arch = "wasm32")]
+        return crate::imports::erase();
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.erase()
+    }
+
     /// Writes a value as JSON.
     ///
     /// # Errors

@@ -30,12 +30,13 @@ pub(super) struct Case {
 const FIRES_WITHIN: Duration = Duration::from_secs(30);
 
 /// All of them, in the order in which they are run.
-pub(super) const CASES: [Case; 20] = [
+pub(super) const CASES: [Case; 21] = [
     Case { name: "echo", check: echo },
     Case { name: "state", check: state },
     Case { name: "unicode keys", check: unicode_keys },
     Case { name: "scan", check: scan },
     Case { name: "objects", check: objects },
+    Case { name: "erasure", check: erasure },
     Case { name: "rollback", check: rollback },
     Case { name: "failures", check: failures },
     Case { name: "bad requests", check: bad_requests },
@@ -148,6 +149,22 @@ fn objects(talk: &Talk<'_>) -> Result<()> {
         ensure!(found == json!([tenant]), "{tenant} finds {found}");
     }
     Ok(())
+}
+
+fn erasure(talk: &Talk<'_>) -> Result<()> {
+    let refused = talk.ask("leaving", "erase", b"")?;
+    let (status, words) = (refused.status, refused.text());
+    ensure!(status >= 400 && words.contains("state-scope object"), "of a shard it got {status} {words:?}");
+    let own = Talk { workload: talk.objects.clone(), objects: String::new(), ..*talk };
+    for key in ["leaving", "staying"] {
+        own.says(key, "put", "kept", "")?;
+        own.says(key, "later", "600000", "")?;
+    }
+    own.says("leaving", "erase", "", "")?;
+    own.says("leaving", "scan", "", "[]")?;
+    own.says("leaving", "timers", "", "[]")?;
+    own.says("staying", "get", "", "kept")?;
+    own.says("staying", "timers", "", "[\"later\"]")
 }
 
 fn timers(talk: &Talk<'_>) -> Result<()> {

@@ -5,6 +5,7 @@ pub(super) type Embedded = (&'static str, &'static str);
 
 pub(super) const WIT: &[Embedded] = &[
     ("calendar.wit", include_str!("../../../../wit/calendar.wit")),
+    ("erasure.wit", include_str!("../../../../wit/erasure.wit")),
     ("handler.wit", include_str!("../../../../wit/handler.wit")),
     ("loads.wit", include_str!("../../../../wit/loads.wit")),
     ("expiry.wit", include_str!("../../../../wit/expiry.wit")),
@@ -99,6 +100,8 @@ pub(super) const JAVASCRIPT: &[Embedded] = &[
     ("src/entry/watched.js", include_str!("../../../../sdk/javascript/src/entry/watched.js")),
     ("src/entry/watching.js", include_str!("../../../../sdk/javascript/src/entry/watching.js")),
     ("src/exchange.js", include_str!("../../../../sdk/javascript/src/exchange.js")),
+    ("src/erasure.d.ts", include_str!("../../../../sdk/javascript/src/erasure.d.ts")),
+    ("src/erasure.js", include_str!("../../../../sdk/javascript/src/erasure.js")),
     ("src/expiry.d.ts", include_str!("../../../../sdk/javascript/src/expiry.d.ts")),
     ("src/expiry.js", include_str!("../../../../sdk/javascript/src/expiry.js")),
     ("src/failure.js", include_str!("../../../../sdk/javascript/src/failure.js")),
@@ -176,6 +179,7 @@ pub(super) const PYTHON: &[Embedded] = &[
     ("shardloom_componentize.py", include_str!("../../../../sdk/python/shardloom_componentize.py")),
     ("shardloom_guest/__init__.py", include_str!("../../../../sdk/python/shardloom_guest/__init__.py")),
     ("shardloom_guest/failure.py", include_str!("../../../../sdk/python/shardloom_guest/failure.py")),
+    ("shardloom_guest/erasure.py", include_str!("../../../../sdk/python/shardloom_guest/erasure.py")),
     ("shardloom_guest/expiry.py", include_str!("../../../../sdk/python/shardloom_guest/expiry.py")),
     ("shardloom_guest/messages.py", include_str!("../../../../sdk/python/shardloom_guest/messages.py")),
     ("shardloom_guest/request.py", include_str!("../../../../sdk/python/shardloom_guest/request.py")),
@@ -186,6 +190,7 @@ pub(super) const PYTHON: &[Embedded] = &[
     ("shardloom_http/__init__.py", include_str!("../../../../sdk/python/shardloom_http/__init__.py")),
     ("shardloom_http/body.py", include_str!("../../../../sdk/python/shardloom_http/body.py")),
     ("shardloom_http/bucket.py", include_str!("../../../../sdk/python/shardloom_http/bucket.py")),
+    ("shardloom_http/erasure.py", include_str!("../../../../sdk/python/shardloom_http/erasure.py")),
     ("shardloom_http/error.py", include_str!("../../../../sdk/python/shardloom_http/error.py")),
     ("shardloom_http/exchange.py", include_str!("../../../../sdk/python/shardloom_http/exchange.py")),
     ("shardloom_http/expiry.py", include_str!("../../../../sdk/python/shardloom_http/expiry.py")),
@@ -212,6 +217,15 @@ pub(super) const PYTHON: &[Embedded] = &[
     ("shardloom_text.py", include_str!("../../../../sdk/python/shardloom_text.py")),
     ("shardloom_time.py", include_str!("../../../../sdk/python/shardloom_time.py")),
     ("shardloom_timers.py", include_str!("../../../../sdk/python/shardloom_timers.py")),
+    ("shardloom_building.py", include_str!("../../../../sdk/python/shardloom_building.py")),
+    ("shardloom_files.py", include_str!("../../../../sdk/python/shardloom_files.py")),
+    ("shardloom_late.py", include_str!("../../../../sdk/python/shardloom_late.py")),
+    ("shardloom_locale.py", include_str!("../../../../sdk/python/shardloom_locale.py")),
+    ("shardloom_sources.py", include_str!("../../../../sdk/python/shardloom_sources.py")),
+    ("shardloom_start.py", include_str!("../../../../sdk/python/shardloom_start.py")),
+    ("shardloom_testing_guest.py", include_str!("../../../../sdk/python/shardloom_testing_guest.py")),
+    ("shardloom_top.py", include_str!("../../../../sdk/python/shardloom_top.py")),
+    ("shardloom_http/gateway.py", include_str!("../../../../sdk/python/shardloom_http/gateway.py")),
 ];
 
 pub(super) const C: &[Embedded] = &[
@@ -223,6 +237,10 @@ pub(super) const C: &[Embedded] = &[
 
 pub(super) const GO: &[Embedded] = &[
     ("README.md", include_str!("../../../../sdk/go/README.md")),
+    ("fetch/fetch.go", include_str!("../../../../sdk/go/fetch/fetch.go")),
+    ("fetch/send.go", include_str!("../../../../sdk/go/fetch/send.go")),
+    ("fetch/send_wasip1.go", include_str!("../../../../sdk/go/fetch/send_wasip1.go")),
+    ("fetch/wait_wasip1.go", include_str!("../../../../sdk/go/fetch/wait_wasip1.go")),
     ("go.mod", include_str!("../../../../sdk/go/go.mod")),
     ("internal/abi/abi.s", include_str!("../../../../sdk/go/internal/abi/abi.s")),
     ("internal/abi/memory_wasip1.go", include_str!("../../../../sdk/go/internal/abi/memory_wasip1.go")),
@@ -232,8 +250,15 @@ pub(super) const GO: &[Embedded] = &[
     ("internal/host/state_wasip1.go", include_str!("../../../../sdk/go/internal/host/state_wasip1.go")),
     ("internal/host/timers_wasip1.go", include_str!("../../../../sdk/go/internal/host/timers_wasip1.go")),
     ("internal/host/world.go", include_str!("../../../../sdk/go/internal/host/world.go")),
+    (
+        "internal/host/world_environment.go",
+        include_str!("../../../../sdk/go/internal/host/world_environment.go"),
+    ),
     ("internal/host/world_pipe.go", include_str!("../../../../sdk/go/internal/host/world_pipe.go")),
     ("internal/host/world_state.go", include_str!("../../../../sdk/go/internal/host/world_state.go")),
+    ("internal/host/zones.go", include_str!("../../../../sdk/go/internal/host/zones.go")),
+    ("internal/hosts/hosts.go", include_str!("../../../../sdk/go/internal/hosts/hosts.go")),
+    ("internal/wire/wire_wasip1.go", include_str!("../../../../sdk/go/internal/wire/wire_wasip1.go")),
     ("log.go", include_str!("../../../../sdk/go/log.go")),
     ("shard/serve_wasip1.go", include_str!("../../../../sdk/go/shard/serve_wasip1.go")),
     ("shard/shard.go", include_str!("../../../../sdk/go/shard/shard.go")),
@@ -241,9 +266,11 @@ pub(super) const GO: &[Embedded] = &[
     ("shardloom.go", include_str!("../../../../sdk/go/shardloom.go")),
     ("timers.go", include_str!("../../../../sdk/go/timers.go")),
     ("web/bucket.go", include_str!("../../../../sdk/go/web/bucket.go")),
+    ("web/dial.go", include_str!("../../../../sdk/go/web/dial.go")),
     ("web/host_wasip1.go", include_str!("../../../../sdk/go/web/host_wasip1.go")),
     ("web/serve_wasip1.go", include_str!("../../../../sdk/go/web/serve_wasip1.go")),
     ("web/web.go", include_str!("../../../../sdk/go/web/web.go")),
+    ("world/hosts.go", include_str!("../../../../sdk/go/world/hosts.go")),
     ("world/world.go", include_str!("../../../../sdk/go/world/world.go")),
 ];
 

@@ -33,6 +33,7 @@ func init() {
 		"repeat":    repeat,
 		"timers":    timers,
 		"cancel":    cancel,
+		"erase":     erase,
 		"send":      send,
 		"log":       log,
 		"trap":      trap,
@@ -145,6 +146,8 @@ func cancel(*shard.Request) (shard.Reply, error) {
 	was, err := shardloom.CancelTimer("later")
 	return shard.Text(strconv.FormatBool(was)), err
 }
+
+func erase(*shard.Request) (shard.Reply, error) { return shard.Reply{}, shardloom.Erase() }
 
 func send(request *shard.Request) (shard.Reply, error) {
 	return shard.Reply{}, shardloom.Send(request.Key+"-sent", "put", request.Body)

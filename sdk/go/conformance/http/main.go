@@ -51,6 +51,7 @@ var methods = map[string]func(*call) error{
 	"repeat":    repeat,
 	"timers":    timers,
 	"cancel":    cancel,
+	"erase":     erase,
 	"send":      send,
 	"log":       log,
 	"trap":      func(*call) error { panic("as asked") },
@@ -252,6 +253,8 @@ func cancel(call *call) error {
 	}
 	return err
 }
+
+func erase(*call) error { return shardloom.Erase() }
 
 func send(call *call) error {
 	to := call.key + "-sent"

@@ -17,6 +17,9 @@ func stateScan(start string, hasEnd bool, end string, limit uint32, answer *abi.
 //go:wasmimport shardloom:shard/expiry@0.1.0 set
 func expirySet(isBucket bool, bucket, key, value string, after uint64, answer *abi.Answer)
 
+//go:wasmimport shardloom:shard/erasure@0.1.0 erase
+func erasureErase(answer *abi.Answer)
+
 // Get reads a value of the state.
 func Get(key string) ([]byte, bool) {
 	abi.Begin()
@@ -47,6 +50,9 @@ func SetFor(bucket *string, key string, value []byte, after uint64) error {
 	}
 	return written(func(answer *abi.Answer) { expirySet(isBucket, name, key, abi.View(value), after, answer) })
 }
+
+// Erase has the object of the call erased.
+func Erase() error { return written(func(answer *abi.Answer) { erasureErase(answer) }) }
 
 // Scan reads a page of rows, in order; an empty end is the last key's.
 func Scan(start, end string, limit uint32) []Row {

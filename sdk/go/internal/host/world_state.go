@@ -38,6 +38,9 @@ func SetFor(bucket *string, key string, value []byte, after uint64) error {
 	return failure(write("set-for", name, key, value, after))
 }
 
+// Erase has the object of the call erased.
+func Erase() error { return failure(try("erase")) }
+
 // Scan reads a page of rows, in order; an empty end is the last key's.
 func Scan(start, end string, limit uint32) []Row {
 	var rows []Row

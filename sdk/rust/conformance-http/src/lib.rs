@@ -8,7 +8,7 @@ use std::sync::Once;
 use serde_json::json;
 use shardloom::shard::calendar::{self, Dates};
 use shardloom::shard::timers::{self, Due};
-use shardloom::shard::{messages, shard_info};
+use shardloom::shard::{erasure, messages, shard_info};
 use wasi::config::store as settings;
 use wasi::keyvalue0_2_0_draft2::store::{self, Bucket};
 use wasi::logging::logging::{self, Level};
@@ -25,6 +25,7 @@ wit_bindgen::generate!({
             import shardloom:shard/timers@0.1.0;
             import shardloom:shard/calendar@0.1.0;
             import shardloom:shard/messages@0.1.0;
+            import shardloom:shard/erasure@0.1.0;
         }
     ",
     path: "../../../wit",
@@ -140,6 +141,9 @@ fn call(method: &str, asked: Asked) -> Result<Answer, Answer> {
             Ok(json_of(&json!(timers.collect::<Vec<String>>())))
         }
         "cancel" => Ok(text(200, &timers::cancel("later").map_err(no_timer)?.to_string())),
+        "erase" => {
+            erasure::erase().map(|()| bytes(Vec::new())).map_err(|error| text(500, &format!("{error:?}")))
+        }
         "send" => {
             let (key, path) = (format!("{}-sent", asked.key), format!("/{}-sent/put", asked.segment));
             let sent = messages::send(None, &key, &path, &asked.body);

@@ -16,6 +16,7 @@
 //! | `repeat` | a time zone | empty; the timer `later` is set by the calendar of that zone, and calls `put` with `fired` each second |
 //! | `timers` | none | the names of the key's timers, in order, as a JSON list |
 //! | `cancel` | none | `true` if the timer `later` was removed, `false` if there is none |
+//! | `erase` | none | empty; the object of the call is erased |
 //! | `send` | any | empty; the body is sent to the key `KEY-sent`, as a message that calls `put` |
 //! | `log` | a line | empty; the line is logged at level info |
 //! | `trap` | none | none: it panics |
@@ -35,7 +36,7 @@ use shardloom_guest::{Call, Dates, Due, Failure, Level, Reply, State};
 
 shardloom_guest::handler!(handle);
 
-const METHODS: [&str; 22] = [
+const METHODS: [&str; 23] = [
     "echo",
     "put",
     "get",
@@ -53,6 +54,7 @@ const METHODS: [&str; 22] = [
     "repeat",
     "timers",
     "cancel",
+    "erase",
     "send",
     "log",
     "trap",
@@ -113,6 +115,10 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
             Reply::json(&timers.into_iter().map(|timer| timer.name).collect::<Vec<String>>())
         }
         "cancel" => Ok(Reply::text(state.timers().cancel("later")?.to_string())),
+        "erase" => {
+            state.erase()?;
+            Ok(Reply::empty())
+        }
         "send" => {
             state.messages().send(&format!("{}-sent", call.key()), "put", call.body())?;
             Ok(Reply::empty())

@@ -79,6 +79,13 @@ impl Host for Desk {
         self.ask("set-for", &[None, Some(key), Some(value), of(&milliseconds(after))]).map(drop)
     }
 
+    fn erase(&self) -> Result<(), StateError> {
+        match self.ask("erase", &[]) {
+            Err(StateError::TooLarge(words)) => Err(StateError::Invalid(words)),
+            said => said.map(drop),
+        }
+    }
+
     fn delete(&self, key: &[u8]) -> Result<(), StateError> {
         self.ask("delete", &[None, Some(key)]).map(drop)
     }
