@@ -18,6 +18,7 @@ use crate::control_log::writer::{WriteError, Writer};
 use crate::formats::Outdated;
 use crate::gossip::Gossip;
 use crate::leading::standing::StandingCell;
+use crate::membership::admission::TokenBook;
 use crate::membership::invitation::{TokenRefused, invite};
 use crate::nodes::peers::Peers;
 use crate::raft::{Applied, Raft};
@@ -45,6 +46,7 @@ pub struct Cluster {
     pub(crate) standing: Arc<StandingCell>,
     pub(crate) space: DiskSpace,
     pub(crate) writer: Writer,
+    pub(crate) tokens: Arc<TokenBook>,
     pub(crate) step_down: StepDown,
     pub(crate) peers: Arc<Peers>,
     pub(crate) shell: mpsc::Sender<Incoming>,
@@ -67,6 +69,7 @@ pub struct ClusterHandle {
     standing: Arc<StandingCell>,
     space: DiskSpace,
     writer: Writer,
+    tokens: Arc<TokenBook>,
     step_down: StepDown,
     peers: Arc<Peers>,
     shell: mpsc::Sender<Incoming>,
@@ -163,7 +166,7 @@ impl ClusterHandle {
     ///
     /// Too many are out, or the control log cannot be written.
     pub async fn create_token(&self, by: Author, life: Duration) -> Result<JoinToken, TokenRefused> {
-        invite(&self.writer, &self.applied, by, life).await
+        invite(&self.writer, (&self.applied, &self.tokens), by, life).await
     }
 
     /// What this node, if it leads, would plan now, or if something were so that is not.
@@ -236,6 +239,7 @@ impl Cluster {
             standing: self.standing.clone(),
             space: self.space.clone(),
             writer: self.writer.clone(),
+            tokens: self.tokens.clone(),
             step_down: self.step_down.clone(),
             peers: self.peers.clone(),
             shell: self.shell.clone(),

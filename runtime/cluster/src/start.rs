@@ -270,7 +270,8 @@ async fn assemble(
         answerer: group.answerer(voting_right.clone(), snapshots),
         peers: peers.clone(),
         writer: writer.clone(),
-        welcome: welcome.map(|parts| Welcome::new(parts, writer.clone(), group.applied.clone())),
+        welcome: welcome
+            .map(|parts| Welcome::new(parts, writer.clone(), group.applied.clone(), tokens.clone())),
         admission: Admission::new(
             writer.clone(),
             group.applied.clone(),
@@ -373,7 +374,7 @@ async fn assemble(
         greeter.run(node, &known).await;
         Ok(())
     });
-    let addresses = AddressKeeper::new(applied, peers.clone(), tokens, watch, identity, &gossip);
+    let addresses = AddressKeeper::new(applied, peers.clone(), tokens.clone(), watch, identity, &gossip);
     tasks.spawn(addresses.run());
     Ok(Cluster {
         me: node,
@@ -390,6 +391,7 @@ async fn assemble(
         standing,
         space,
         writer,
+        tokens,
         step_down,
         peers,
         shell: shell_in,

@@ -14,7 +14,7 @@ use super::messages::{Answer, Ask, Question};
 use super::notes::Notes;
 use crate::ClusterError;
 use crate::control_log::writer::Writer;
-use crate::membership::admission::TOKEN_LIFE;
+use crate::membership::admission::{TOKEN_LIFE, TokenBook};
 use crate::membership::invitation::invite;
 use crate::nodes::identity::IdentityStore;
 use crate::raft::Applied;
@@ -50,11 +50,17 @@ pub(crate) struct Welcome {
     parts: WelcomeParts,
     writer: Writer,
     applied: Arc<Applied>,
+    tokens: Arc<TokenBook>,
 }
 
 impl Welcome {
-    pub(crate) fn new(parts: WelcomeParts, writer: Writer, applied: Arc<Applied>) -> Welcome {
-        Welcome { parts, writer, applied }
+    pub(crate) fn new(
+        parts: WelcomeParts,
+        writer: Writer,
+        applied: Arc<Applied>,
+        tokens: Arc<TokenBook>,
+    ) -> Welcome {
+        Welcome { parts, writer, applied, tokens }
     }
 
     /// Answers a question; nothing to who does not have the secret.
@@ -89,7 +95,7 @@ impl Welcome {
             return Answer::NotNow("one of the first members knows how this node is to begin".into());
         }
         let by = Author::Node(self.parts.me);
-        match invite(&self.writer, &self.applied, by, TOKEN_LIFE).await {
+        match invite(&self.writer, (&self.applied, &self.tokens), by, TOKEN_LIFE).await {
             Ok(token) => Answer::Token(token.to_string()),
             Err(error) => Answer::NotNow(error.to_string()),
         }

@@ -35,6 +35,8 @@ pub const TOKENS_MAX: usize = 1_000;
 pub struct TokenBook {
     /// Until when each is good.
     good_until: Mutex<BTreeMap<Digest, Option<Time>>>,
+    /// The same for those that this node is making: it knows their age, whether or not it has a lease.
+    own: Mutex<BTreeMap<Digest, Time>>,
 }
 
 /// Whether this node follows the control log closely enough to date what it applies.
@@ -47,15 +49,25 @@ pub enum Watching {
 }
 
 impl TokenBook {
+    /// Notes that this node is about to write a token down.
+    pub fn making(&self, token: Digest, life: Duration, now: Time) {
+        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        own.retain(|_, end| now < *end);
+        if own.len() < TOKENS_MAX {
+            own.insert(token, now + life);
+        }
+    }
+
     /// Takes over the tokens of the control state.
     pub fn observe(&self, state: &ControlState, watching: Watching, now: Time) {
         let mut good_until = self.good_until.lock().unwrap_or_else(PoisonError::into_inner);
         good_until.retain(|token, _| state.tokens.contains_key(token));
+        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
         for (token, life_s) in &state.tokens {
             let made = state.token_entries.get(token).copied().unwrap_or(0);
             let is_witnessed = matches!(watching, Watching::CloselyAfter(old_until) if made > old_until);
             let end = now + Duration::from_secs(u64::from(*life_s));
-            good_until.entry(*token).or_insert(is_witnessed.then_some(end));
+            good_until.entry(*token).or_insert(own.remove(token).or(is_witnessed.then_some(end)));
         }
     }
 
@@ -374,6 +386,15 @@ mod tests {
         let (book, tokens) = (TokenBook::default(), [Digest([1; 32]), Digest([2; 32])]);
         book.observe(&with_tokens(&tokens), Watching::CloselyAfter(2), Time(0));
         assert_eq!(tokens.map(|token| book.is_good(token, Time(0))), [false, true]);
+    }
+
+    #[test]
+    fn who_makes_a_token_knows_its_age_without_a_lease() {
+        let (book, token) = (TokenBook::default(), Digest([1; 32]));
+        book.making(token, Duration::from_nanos(10), Time(5));
+        assert!(!book.is_good(token, Time(6)), "it is not written yet");
+        book.observe(&with_tokens(&[token]), Watching::CatchingUp, Time(7));
+        assert_eq!([14, 15].map(|now| book.is_good(token, Time(now))), [true, false]);
     }
 
     #[test]

@@ -7,7 +7,8 @@ use shardloom_control::{Author, ControlCommand};
 use shardloom_protocol::digest::Digest;
 use shardloom_transport::{JoinToken, fingerprint_of_pem};
 
-use super::admission::{TOKEN_LIFE_MAX, TOKENS_MAX};
+use super::admission::{TOKEN_LIFE_MAX, TOKENS_MAX, TokenBook};
+use crate::clock;
 use crate::control_log::writer::{WriteError, Writer};
 use crate::raft::Applied;
 
@@ -35,7 +36,7 @@ pub enum TokenRefused {
 /// Too many are out, or the control log cannot be written.
 pub(crate) async fn invite(
     writer: &Writer,
-    applied: &Applied,
+    (applied, tokens): (&Applied, &TokenBook),
     by: Author,
     life: Duration,
 ) -> Result<JoinToken, TokenRefused> {
@@ -53,7 +54,9 @@ pub(crate) async fn invite(
         let pin = fingerprint_of_pem(state.ca_certificate()).map_err(|error| made(&error))?;
         JoinToken::for_authority(state.founding.cluster, pin).map_err(|error| made(&error))?
     };
-    let command = ControlCommand::CreateToken(CreateToken { token: Digest(token.secret_hash()), life_s });
+    let digest = Digest(token.secret_hash());
+    tokens.making(digest, Duration::from_secs(life_s.into()), clock::now());
+    let command = ControlCommand::CreateToken(CreateToken { token: digest, life_s });
     writer.write(command.by(by)).await?.outcome.map_err(|refused| made(&refused))?;
     Ok(token)
 }
