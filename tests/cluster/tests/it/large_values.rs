@@ -26,8 +26,10 @@ struct Register<'a> {
     http: Http,
     nodes: &'a [String],
     key: String,
-    /// The writes of which one is the last: more than one if some have failed without saying whether they were carried out.
-    last: Vec<usize>,
+    /// The last write that was confirmed, or seen.
+    last: Option<usize>,
+    /// Those that have failed without saying whether they were carried out. Until its deadline each may still be, once.
+    in_doubt: Vec<usize>,
     turn: usize,
 }
 
@@ -51,19 +53,21 @@ impl Register<'_> {
 
     fn write(&mut self, number: usize) {
         match self.call("put", value(number)) {
-            Ok(_) => self.last = vec![number],
-            Err(true) => self.last.push(number),
+            Ok(_) => self.last = Some(number),
+            Err(true) => self.in_doubt.push(number),
             Err(false) => {}
         }
     }
 
     fn read(&mut self) -> Result<()> {
         let Ok(found) = self.call("get", Vec::new()) else { return Ok(()) };
-        let last = self.last.iter().copied().find(|number| value(*number) == found);
+        let last = self.last.iter().chain(&self.in_doubt).copied().find(|number| value(*number) == found);
         let shown = (found.len(), found.first());
-        let last =
-            last.with_context(|| format!("{}: {shown:?}, and not one of {:?}", self.key, self.last))?;
-        self.last = vec![last];
+        let last = last.with_context(|| {
+            format!("{}: {shown:?}, and neither {:?} nor one of {:?}", self.key, self.last, self.in_doubt)
+        })?;
+        self.last = Some(last);
+        self.in_doubt.retain(|number| *number != last);
         Ok(())
     }
 
@@ -101,7 +105,14 @@ fn large_values_are_whole_and_leave_nothing_whichever_nodes_die() {
             let clients: Vec<_> = (0..CLIENTS)
                 .map(|client| {
                     let (http, nodes) = (Http::with_connections(1), &nodes[..]);
-                    let register = Register { http, nodes, key: key(client), last: Vec::new(), turn: client };
+                    let register = Register {
+                        http,
+                        nodes,
+                        key: key(client),
+                        last: None,
+                        in_doubt: Vec::new(),
+                        turn: client,
+                    };
                     scope.spawn(|| register.run(&done))
                 })
                 .collect();
