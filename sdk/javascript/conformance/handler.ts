@@ -16,7 +16,9 @@ import {
   text,
 } from "../src/index.js";
 import { erase } from "../src/erasure.js";
+import * as feed from "../src/feed.js";
 import * as messages from "../src/messages.js";
+import { ask, AskError } from "../src/questions.js";
 import * as timers from "../src/timers.js";
 
 export const handler = methods({
@@ -61,6 +63,21 @@ export const handler = methods({
   cancel: () => text(String(timers.cancel("later"))),
   erase,
   send: ({ key, body }) => messages.send(`${key}-sent`, "put", body),
+  ask: (request) => {
+    try {
+      return ask(request.text(), "get");
+    } catch (error) {
+      throw error instanceof AskError ? new Failed(`${error.code}: ${error.words}`) : error;
+    }
+  },
+  view: ({ key }) => reply(state.get(key), { "shardloom-feed": "*" }),
+  publish: (request) => {
+    const data = request.text();
+    feed.hint("soon", data);
+    state.set(request.key, data);
+    feed.publish("put", data);
+    feed.recheck("*");
+  },
   log: (request) => log.info(request.text(), "conformance"),
   trap: () => {
     throw new Error("as asked");

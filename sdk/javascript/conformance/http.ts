@@ -2,8 +2,10 @@
 
 import { bucket, config, HttpError, log, Request, Response, serve } from "../src/http.js";
 import { erase } from "../src/erasure.js";
+import * as feed from "../src/feed.js";
 import * as messages from "../src/messages.js";
 import { place } from "../src/place.js";
+import { ask, AskError } from "../src/questions.js";
 import * as timers from "../src/timers.js";
 
 const kept = bucket("kept");
@@ -63,6 +65,23 @@ const methods: Record<string, (request: Request, key: string) => Response | stri
   send: ({ body }, key) => {
     const other = `${key}-sent`;
     messages.send(other, `/${encodeURIComponent(other)}/put`, body);
+    return "";
+  },
+  ask: (request) => {
+    const other = request.text();
+    try {
+      return ask(other, `/${encodeURIComponent(other)}/get`);
+    } catch (error) {
+      throw error instanceof AskError ? new HttpError(422, `${error.code}: ${error.words}`) : error;
+    }
+  },
+  view: (_, key) => new Response(kept.get(key), { headers: { "shardloom-feed": "*" } }),
+  publish: (request, key) => {
+    const data = request.text();
+    feed.hint("soon", data);
+    kept.set(key, data);
+    feed.publish("put", data);
+    feed.recheck("*");
     return "";
   },
   log: (request) => {

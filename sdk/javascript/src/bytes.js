@@ -9,6 +9,12 @@ export function bytesOf(value) {
   throw new TypeError(`text or a Uint8Array is wanted, and this is ${value === null ? "null" : typeof value}`);
 }
 
+/** Refuses what is no text: it would become some on its way to the host, and a message or a question would go astray. */
+export function expectText(what, value) {
+  if (typeof value !== "string") throw new TypeError(`${what} is text, and this is ${typeof value}`);
+  return value;
+}
+
 /** Whether a value is a Uint8Array, if of another realm, as StarlingMonkey's are, too. */
 export function isBytes(value) {
   return Object.prototype.toString.call(value) === "[object Uint8Array]";

@@ -2,7 +2,7 @@
 
 import { bytesOf } from "./bytes.js";
 import { HttpError } from "./http-error.js";
-import { senderOf } from "./sender.js";
+import { askerOf, senderOf, socketOf } from "./sender.js";
 import { decode } from "./utf8.js";
 
 /** One request, with its body. */
@@ -54,6 +54,16 @@ export class Request {
   /** The workload and the key whose message this is; undefined where it is none. */
   get sender() {
     return senderOf(this.headers);
+  }
+
+  /** The workload and the key whose question this is; neither where all objects are asked. */
+  get asker() {
+    return askerOf(this.headers);
+  }
+
+  /** The id of the socket whose message, or whose end, this is. */
+  get socket() {
+    return socketOf(this.headers);
   }
 
   /** The body as text. */

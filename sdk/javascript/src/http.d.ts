@@ -42,6 +42,13 @@ export class Request {
    * trusted on Shardloom alone: other hosts let callers set the header `shardloom-from`.
    */
   readonly sender: { readonly workload: string; readonly key: string } | undefined;
+  /**
+   * The workload and the key whose handler asks this as a question. It has neither where an admin asks all objects. Undefined for any other
+   * request, a client's question included. Trust it as `sender`.
+   */
+  readonly asker: { readonly workload?: string; readonly key?: string } | undefined;
+  /** The id of the socket whose message this is, or whose end it tells; undefined for any other request. Trust it as `sender`. */
+  readonly socket: string | undefined;
   /** The first parameter of the query that has this name; undefined where there is none. */
   query(name: string): string | undefined;
   /** The first header of a name; undefined where there is none. */

@@ -28,7 +28,7 @@ export function serve(answer) {
         return send(responded(await answer(request)));
       } catch (error) {
         if (error instanceof HttpError) return send(new Response(`${error.message}\n`, { status: error.status }));
-        // A timer or a message that was not taken: their modules are those of shard handlers, too.
+        // A timer, a message or an event that was not taken, or a question without an answer: their modules are those of shard handlers, too.
         if (error instanceof Failure) return send(new Response(`${error.message}\n`, { status: 500 }));
         if (error instanceof FetchError) return send(new Response(`${error.message}\n`, { status: 502 }));
         endBy(error);

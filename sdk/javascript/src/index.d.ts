@@ -25,6 +25,13 @@ export class Request {
   readonly body: Uint8Array;
   /** The workload and the key that have sent this call as a message; undefined for a call of anyone else, a timer's included. */
   readonly sender: { readonly workload: string; readonly key: string } | undefined;
+  /**
+   * The workload and the key whose handler asks this as a question. It has neither where an admin asks all objects. Undefined for any other
+   * call, a client's question included.
+   */
+  readonly asker: { readonly workload?: string; readonly key?: string } | undefined;
+  /** The id of the socket whose message this is, or whose end it tells; undefined for any other call. */
+  readonly socket: string | undefined;
   /** The first header of a name; undefined where there is none. */
   header(name: string): string | undefined;
   /** The body as text. Throws Invalid where it is not UTF-8. */

@@ -5,7 +5,7 @@ import { Conflict, Failed, Failure, Invalid, NotFound } from "./failure.js";
 import { log } from "./log.js";
 import { endBy } from "./mistake.js";
 import { place } from "./place.js";
-import { senderOf } from "./sender.js";
+import { askerOf, senderOf, socketOf } from "./sender.js";
 import { setting } from "./setting.js";
 import { state } from "./state.js";
 import { decode, encode } from "./utf8.js";
@@ -30,6 +30,16 @@ export class Request {
   /** The workload and the key whose message this is; undefined where it is none. */
   get sender() {
     return senderOf(this.headers);
+  }
+
+  /** The workload and the key whose question this is; neither where all objects are asked. */
+  get asker() {
+    return askerOf(this.headers);
+  }
+
+  /** The id of the socket whose message, or whose end, this is. */
+  get socket() {
+    return socketOf(this.headers);
   }
 
   /** The body as text. */

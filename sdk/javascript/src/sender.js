@@ -2,12 +2,29 @@
 
 /** The workload and the key whose message a call is; undefined where it is none. */
 export function senderOf(headers) {
-  const from = headers.find(([name]) => name === "shardloom-from")?.[1] ?? "";
-  // The key is percent-encoded, so that the last blank is the one before it.
-  const [, workload, key] = /^message (.+) (.*)$/.exec(from) ?? [];
-  if (workload === undefined) return undefined;
+  return objectOf(/^message (.+) (.*)$/.exec(fromOf(headers)));
+}
+
+/** The workload and the key whose question a call is; neither where all objects are asked; undefined for any other call. */
+export function askerOf(headers) {
+  const from = fromOf(headers);
+  return from === "question" ? {} : objectOf(/^question (.+) (.*)$/.exec(from));
+}
+
+/** The id of the socket whose message, or whose end, a call is; undefined for any other call. */
+export function socketOf(headers) {
+  return /^socket (.+)$/.exec(fromOf(headers))?.[1];
+}
+
+function fromOf(headers) {
+  return headers.find(([name]) => name === "shardloom-from")?.[1] ?? "";
+}
+
+/** The key is percent-encoded, so that the last blank is the one before it. */
+function objectOf(found) {
+  if (found === null) return undefined;
   try {
-    return { workload, key: decodeURIComponent(key) };
+    return { workload: found[1], key: decodeURIComponent(found[2]) };
   } catch {
     return undefined;
   }

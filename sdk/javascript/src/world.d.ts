@@ -87,6 +87,28 @@ declare module "shardloom:shard/erasure@0.1.0" {
   export function erase(): void;
 }
 
+/** Asks other objects. Whoever answers may neither write, send, publish nor ask. */
+declare module "shardloom:shard/questions@0.1.0" {
+  /** The payload of what `ask` throws where there is no answer. */
+  export type AskError = { tag: "invalid" | "refused" | "declined" | "failed"; val: string };
+
+  /** Asks an object of a workload: of this one, if none is named. Gives the body of its reply. Throws with an AskError. */
+  export function ask(workload: string | null, key: string, method: string, body: Uint8Array): Uint8Array;
+}
+
+/** Tells those who follow the object of this call. */
+declare module "shardloom:shard/feed@0.1.0" {
+  /** The payload of what is thrown where nothing is told. */
+  export type FeedError = { tag: "invalid" | "too-large" | "refused"; val: string };
+
+  /** Tells it once the call is committed. Throws with a FeedError. */
+  export function publish(topic: string, data: string): void;
+  /** Tells it at once, whatever becomes of the call. Throws with a FeedError. */
+  export function hint(topic: string, data: string): void;
+  /** Once the call is committed, followers with this topic are checked again. Throws with a FeedError. */
+  export function recheck(topic: string): void;
+}
+
 /** Where and as what the guest runs. */
 declare module "shardloom:shard/shard-info@0.1.0" {
   export interface Place {

@@ -24,9 +24,9 @@ export class Expiry {
   }
 }
 
-/** Does a write, of state, timers or messages, and gives what it gives; where it is not taken, throws the refusal for the caller. */
-export function written(write) {
-  expectCall("state, timers and messages are written");
+/** Does a write, of state, timers, messages or events, and gives what it gives; where it is not taken, throws the refusal for the caller. */
+export function written(write, what = "state, timers and messages are written") {
+  expectCall(what);
   try {
     return write();
   } catch (error) {

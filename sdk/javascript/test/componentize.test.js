@@ -68,7 +68,7 @@ test("an exception names files and lines as they were written", { skip }, async 
   }
 });
 
-test("a component imports the interfaces of timers, messages, expiry and erasure only if its handler uses them", { skip }, async () => {
+test("a component imports the interfaces of timers, messages, expiry, erasure, questions and feeds only if its handler uses them", { skip }, async () => {
   const project = await mkdtemp(join(tmpdir(), "shardloom-"));
   try {
     for (const style of ["@shardloom/guest", "@shardloom/guest/http"]) {
@@ -77,11 +77,14 @@ test("a component imports the interfaces of timers, messages, expiry and erasure
       const sending = `import { send } from "@shardloom/guest/messages";\n${plain.replace('""', 'send("a", "b")')}`;
       const expiring = `import { after } from "@shardloom/guest/expiry";\n${plain.replace('""', "String(after(1))")}`;
       const erasing = `import { erase } from "@shardloom/guest/erasure";\n${plain.replace('""', "erase()")}`;
-      for (const [source, expected] of [[plain], [timed, "timers"], [sending, "messages"], [expiring, "expiry"], [erasing, "erasure"]]) {
+      const asking = `import { ask } from "@shardloom/guest/questions";\n${plain.replace('""', 'ask("a", "b")')}`;
+      const telling = `import { hint } from "@shardloom/guest/feed";\n${plain.replace('""', 'hint("a", "b")')}`;
+      const using = { timers: timed, messages: sending, expiry: expiring, erasure: erasing, questions: asking, feed: telling };
+      for (const [expected, source] of Object.entries({ nothing: plain, ...using })) {
         await put(join(project, "handler.js"), source);
         assert.equal(await build(project), "");
         const built = await readFile(join(project, "out.wasm"));
-        for (const name of ["timers", "calendar", "messages", "expiry", "erasure"]) {
+        for (const name of ["calendar", ...Object.keys(using)]) {
           assert.equal(built.includes(`shardloom:shard/${name}@0.1.0`), name === expected, `${name}: ${source}`);
         }
       }

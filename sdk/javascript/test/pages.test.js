@@ -11,7 +11,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { world } from "../testing/world.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-const DOCS = ["handlers", "http-components", "messages", "state", "timers"].map((name) => [name, `../../docs/${name}.md`]);
+const DOCS = ["feeds", "handlers", "http-components", "messages", "questions", "sockets", "state", "timers"].map((name) => [name, `../../docs/${name}.md`]);
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
 for (const [name, page] of [["front", "../../README.md"], ["sdk", "README.md"], ...DOCS]) {
@@ -67,4 +67,22 @@ test("the manual's components of wasi:http keep a value, and send a mail", async
   world.answers("https://api.example.com/mail");
   assert.equal((await world.request(mail, "POST", "/ada", { body: "Hello" })).status, 204);
   assert.equal(world.fetched()[0].text, "Hello");
+});
+
+test("the manual's quote is asked of the catalog, and its board tells each move", async () => {
+  world.answersOf("catalog", "tea", "price", "3");
+  assert.equal(world.call(await sample("questions-0"), "ada", "quote", "tea").text, "3");
+  const board = await sample("feeds-0");
+  world.call(board, "b7", "move", "e4");
+  assert.deepEqual(world.told(), [{ key: "b7", kind: "event", topic: "moved", data: "e4" }]);
+  const { text, headers } = world.ask(board, "b7", "view");
+  assert.deepEqual([text, headers], ["e4\n", [["shardloom-feed", "*"]]]);
+});
+
+test("the manual's room tells what is said, and who has left", async () => {
+  const [chat, from] = [await sample("sockets-0"), [["shardloom-from", "socket 1f"]]];
+  assert.deepEqual(world.call(chat, "lobby", "room", "hello", from).headers, [["shardloom-when-closed", "left"]]);
+  world.call(chat, "lobby", "left", "", from);
+  assert.deepEqual(world.told().map(({ topic, data }) => `${topic} ${data}`), ["said hello", "left socket 1f"]);
+  assert.equal(world.ask(chat, "lobby", "room").text, "hello");
 });

@@ -74,3 +74,13 @@ test("a price is asked of another host in the README's sample", async () => {
   world.answers("https://api.example.com/prices", { json: { tea: 3 } });
   assert.equal((await world.request(handler, "GET", "/tea")).text, '{"price":3}');
 });
+
+test("a bid is checked and published in the README's sample", async () => {
+  const handler = await handlerOf(shownIn("Questions and feeds"));
+  world.answersOf("accounts", "ada", "name", "Ada");
+  world.answersOf("accounts", "eve", "name", { error: "declined" });
+  world.call(handler, "vase", "bid", "ada");
+  assert.throws(() => world.call(handler, "vase", "bid", "eve"), { tag: "invalid" });
+  assert.deepEqual(world.told(), [{ key: "vase", kind: "event", topic: "bid", data: "Ada" }]);
+  assert.equal(world.ask(handler, "vase", "view").text, "Ada");
+});

@@ -3,7 +3,9 @@
 import { type Json, json, log, methods, reply, serve, state } from "../src/index.js";
 import { bucket, Response, serve as http } from "../src/http.js";
 import * as expiry from "../src/expiry.js";
+import * as feed from "../src/feed.js";
 import * as messages from "../src/messages.js";
+import * as questions from "../src/questions.js";
 import * as timers from "../src/timers.js";
 import { get } from "shardloom:shard/store@0.1.0";
 import { world } from "../testing/world.js";
@@ -43,6 +45,16 @@ export const senders = serve(({ sender }) => sender?.key);
 export const posted: string[] = world.messages().map((message) => message.workload);
 export const delivered: Promise<number> = world.deliver().then((ended) => ended.length);
 
+export const asking = serve(({ asker, socket }) => questions.ask(asker?.key ?? socket ?? "", "method"));
+export const why = (error: unknown) => (error instanceof questions.AskError && error.code === "declined" ? error.words : undefined);
+world.answersOf("workload", "key", "method", { error: "declined" });
+export const answer: string | undefined = world.ask(asking, "key").text;
+export const topics: string[] = world.told().map((told) => told.topic);
+
+// @ts-expect-error The data of an event is text.
+feed.publish("topic", new Uint8Array());
+// @ts-expect-error A question has a method.
+questions.askOf("workload", "key");
 // @ts-expect-error A time alone does not say what it is.
 state.set("key", "value", 1000);
 // @ts-expect-error Only `after` makes an expiry.

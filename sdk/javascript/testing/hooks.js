@@ -10,6 +10,8 @@ const NAMES = {
   "shardloom:shard/messages@0.1.0": ["posting", ["send"]],
   "shardloom:shard/expiry@0.1.0": ["expiring", ["set"]],
   "shardloom:shard/erasure@0.1.0": ["erasing", ["erase"]],
+  "shardloom:shard/questions@0.1.0": ["asking", ["ask"]],
+  "shardloom:shard/feed@0.1.0": ["telling", ["publish", "hint", "recheck"]],
   "shardloom:shard/shard-info@0.1.0": ["info", ["current"]],
   "wasi:logging/logging@0.1.0-draft": ["logging", ["log"]],
   "wasi:config/store@0.2.0-rc.1": ["settings", ["get", "getAll"]],

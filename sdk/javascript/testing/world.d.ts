@@ -1,5 +1,6 @@
 import type { Bytes, Handler as HttpHandler } from "../src/http.js";
 import type { Handler } from "../src/index.js";
+import type { AskError } from "../src/questions.js";
 import type { Timer } from "../src/timers.js";
 
 /** What a shard handler has replied. */
@@ -49,13 +50,31 @@ export interface Fetched extends Reply {
   url: string;
 }
 
+/** A question that another workload has got. */
+export interface Asked {
+  workload: string;
+  key: string;
+  method: string;
+  body: Uint8Array;
+  text: string | undefined;
+}
+
+/** What the followers of an object were told. */
+export interface Told {
+  key: string;
+  kind: "event" | "hint" | "recheck";
+  topic: string;
+  /** Empty for `recheck`. */
+  data: string;
+}
+
 /** The host of a handler under test: `shardloom world` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
 export const world: {
   /** Whether `set` is refused for want of room. */
   full: boolean;
   /** The settings of the deployment. */
   config: Record<string, string>;
-  /** What the deployment grants, as `call:NAME` and `http:HOST`: other messages and requests are refused. Undefined, as at first, the project's grants count. */
+  /** What the deployment grants, as `call:NAME`, `ask:NAME` and `http:HOST`: other messages, questions and requests are refused. Undefined, as at first, the project's grants count. */
   grants: string[] | undefined;
   /** Why settings cannot be read, if they cannot. */
   unreadable: string | undefined;
@@ -75,10 +94,15 @@ export const world: {
     body?: string | Uint8Array,
     headers?: [string, string][],
   ): Reply;
+  /** Puts a question, as a client's GET does. A Refusal is thrown, and an Error where the handler has written. */
+  ask(handler: Handler, key: string, method?: string, headers?: [string, string][]): Reply;
   /**
    * Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. What a
    * handler throws and does not answer, a trap on a cluster, is thrown here, too. Its timers and messages are those of the key: the first
    * part of the path, unless another is named.
+   *
+   * `ask` cannot wait for an asynchronous handler. So a request that asks its own workload begins anew once that question is answered. Only
+   * variables outside of the handler's functions keep something of an earlier attempt.
    */
   request(
     handler: HttpHandler,
@@ -89,6 +113,8 @@ export const world: {
       headers?: Record<string, string> | [string, string][];
       scheme?: "http" | "https";
       key?: string;
+      /** Whether it is a question: an Error is thrown where the handler has written. */
+      question?: boolean;
     },
   ): Promise<Response>;
   /**
@@ -113,6 +139,15 @@ export const world: {
   answers(url: string, answer?: Answer): void;
   /** The requests that other hosts have got, in order. */
   fetched(): Fetched[];
+  /**
+   * Says what an object of another workload answers to a method, until it is said again. Any other question to another workload fails the test.
+   * The handler itself answers those to its own.
+   */
+  answersOf(workload: string, key: string, method: string, answer: Bytes | { error: AskError["code"]; words?: string }): void;
+  /** The questions that other workloads have got, in order. */
+  asked(): Asked[];
+  /** What calls have published, hinted and rechecked since the last `told`, in order. */
+  told(): Told[];
   /** What the clock shows, also to a handler's `Date`, in milliseconds since 1970: it stands still but for `advance`. */
   now(): number;
   /** The timers that a key has, by name. */

@@ -12,6 +12,7 @@ import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
 import { incoming, outgoing } from "./http.js";
 import { Declined, ask, rows, text } from "./pipe.js";
+import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
 
 /** Calls that one `deliver` makes: handlers may answer each other without end, and a test should not. */
 const CALLS_MAX = 100_000;
@@ -38,23 +39,37 @@ class World {
     this.posting = {
       send: (workload, key, method, body) => {
         const isOwn = (workload ?? this.place.workload) === this.place.workload;
-        if (!isOwn) this.checkGrant(workload);
+        if (!isOwn) this.checkGrant("call", workload, "send nothing to");
         this.write("send", workload, key, method, body);
         if (isOwn) this.callers.set(key, this.underWay.fire);
       },
     };
     this.expiring = { set: (bucket, key, value, after) => void this.write("set-for", bucket, key, value, BigInt(after)) };
     this.erasing = { erase: () => void change("erase") };
+    this.asking = { ask: (workload, key, method, body) => this.answerTo(workload, key, method, body) };
+    this.telling = {
+      publish: (topic, data) => void change("publish", topic, data),
+      hint: (topic, data) => {
+        if (this.underWay) this.underWay.heardBefore ??= this.hear().length;
+        change("hint", topic, data);
+      },
+      recheck: (topic) => void change("recheck", topic),
+    };
     this.info = { current: () => ({ ...this.place }) };
     this.logging = { log: (level, context, message) => this.logged.push({ level, context, message }) };
     this.keyvalue = {
       open: (name) => new Bucket(name, () => this.full),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
-    this.client = { send: (request) => this.hosts.send(request, this.grants) };
+    this.client = { send: (request) => this.hosts.send(request, this.underWay?.isQuestion ? [] : this.grants) };
     // What follows is for the test to see.
     this.ending = { exit: () => {} };
-    this.random = { getRandomBytes: (length) => randomFillSync(new Uint8Array(length)) };
+    this.random = {
+      getRandomBytes: (length) => {
+        const fresh = () => randomFillSync(new Uint8Array(length));
+        return this.underWay?.attempts?.draw(length, fresh).slice() ?? fresh();
+      },
+    };
     this.settings = {
       get: (key) => {
         if (this.unreadable) throw failing({ tag: "io", val: this.unreadable });
@@ -77,6 +92,9 @@ class World {
     this.unreadable = undefined;
     this.logged = [];
     this.hosts = new Hosts();
+    this.workloads = new Workloads();
+    /** What followers were told, and the test has not read. */
+    this.heard = [];
     this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload, version: 1 };
   }
 
@@ -106,12 +124,19 @@ class World {
     return this.handle(handler, { key, method, headers, body: typeof body === "string" ? encode(body) : body });
   }
 
+  /** Puts a question, as a client's GET does. */
+  ask(handler, key, method = "", headers = []) {
+    this.begin("question", key, method);
+    return this.handle(handler, { key, method, headers, body: new Uint8Array() });
+  }
+
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
-  request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target) } = {}) {
+  request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false } = {}) {
     const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
     return this.inTurn(() => {
-      this.begin("begin", key, method);
-      return this.answer(handler, key, { method, target, headers: pairs, body, scheme }, 500);
+      const begin = () => this.begin(question ? "question" : "begin", key, method);
+      begin();
+      return this.answer(handler, { key, keptBelow: 500, isQuestion: question, begin }, { method, target, headers: pairs, body, scheme });
     });
   }
 
@@ -158,6 +183,21 @@ class World {
     return this.hosts.fetched.slice();
   }
 
+  /** Says what an object of another workload answers to a method, from here on. */
+  answersOf(workload, key, method, answer) {
+    this.workloads.answers(workload, key, method, answer);
+  }
+
+  /** The questions that other workloads have got, in order. */
+  asked() {
+    return this.workloads.asked.slice();
+  }
+
+  /** What followers were told since the test has last looked, in order. */
+  told() {
+    return this.hear().splice(0);
+  }
+
   /** What the clock shows. */
   now() {
     return Number(text(ask("now")[0]));
@@ -179,58 +219,109 @@ class World {
   /** The same for that of a timer or a message, if there is one. */
   beginStored(word, ...values) {
     const [key, method, body, from] = this.begin(word, ...values);
-    return key && { key: text(key), method: text(method), body, from: text(from) };
+    return key && { key: text(key), method: text(method), body, from: text(from), begin: () => this.begin(word, ...values) };
   }
 
   /** Has a shard handler carry out a call that has begun. */
   handle(handler, request) {
-    const end = this.run(request.key, noFetch, ({ key, method, body, from }) => {
+    const carryOut = ({ key, method, body, from }) => this.handle(handler, { key, method, headers: headersOf(from), body });
+    const fire = (call) => {
       try {
-        return this.handle(handler, { key, method, headers: headersOf(from), body });
+        return carryOut(call);
       } catch (error) {
-        if (!REFUSALS.includes(error?.tag)) throw error;
+        if (!isRefusal(error)) throw error;
         return error;
       }
-    });
+    };
+    const answer = (question) => {
+      try {
+        return answerOf(carryOut(question));
+      } catch (error) {
+        return isRefusal(error) ? { error: "declined", words: error.val } : failureOf(error);
+      }
+    };
+    const end = this.run({ key: request.key, fire, answer }, noFetch);
     let how = "raised";
     try {
       const reply = handler.handle(request);
       how = "done";
       return { ...reply, text: decode(reply.body) };
     } catch (error) {
-      if (REFUSALS.includes(error?.tag)) how = "refused";
+      if (isRefusal(error)) how = "refused";
       throw error;
     } finally {
       end(how);
     }
   }
 
-  /** The same for a component of wasi:http. What it has changed is kept if the status of the response is below `keptBelow`. */
-  async answer(handler, key, { body, ...head }, keptBelow) {
-    const end = this.run(key, fetch, ({ key, method, body, from }) => {
-      const target = method.startsWith("/") ? method : `/${method}`;
-      return this.answer(handler, key, { method: "POST", target, headers: headersOf(from), body, scheme: "http" }, 400);
-    });
+  /** The same for a component of wasi:http, by as many attempts as its questions need. `call.begin` begins it anew. */
+  async answer(handler, call, request) {
+    for (const attempts = new Attempts(); ; call.begin()) {
+      const response = await attempts.make(() => this.attempt(handler, call, request, attempts));
+      const question = attempts.wanted;
+      if (question === undefined) return response;
+      this.begin("question", question.key, "GET");
+      const asked = this.answer(handler, { key: question.key, keptBelow: 500, isQuestion: true }, requestOf("GET", question));
+      attempts.learn(question, await asked.then(answerOf, failureOf));
+    }
+  }
+
+  /** What it has changed is kept if the status of the response is below `keptBelow`. Nothing remains of one that wants an answer. */
+  async attempt(handler, { key, keptBelow, isQuestion }, { body, ...head }, attempts) {
+    const fire = (call) => this.answer(handler, { ...call, keptBelow: 400 }, requestOf("POST", call));
+    const answer = (question) => {
+      ask("end", "raised");
+      return attempts.answerTo(question);
+    };
+    const underWay = { key, fire, answer, isQuestion, attempts };
+    const lists = [this.logged, this.hosts.fetched, this.workloads.asked].map((list) => [list, list.length]);
+    const end = this.run(underWay, fetch);
     let how = "raised";
     try {
       const response = await outgoing(await handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
       this.hosts.expectAllAnswered();
-      how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
+      if (!attempts.wanted) how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
       return { ...response, text: decode(response.body) };
+    } catch (error) {
+      if (!attempts.wanted) throw error;
     } finally {
       end(how);
+      if (attempts.wanted) {
+        for (const [list, length] of lists) list.length = length;
+        if (underWay.heardBefore !== undefined) this.hear().length = underWay.heardBefore;
+      }
     }
   }
 
-  /** Has a handler run, whose timers and messages are carried out by `fire`; gives what ends its call. */
-  run(key, itsFetch, fire) {
-    this.underWay = { key, fire };
+  /** Has a handler run: `fire` carries out its timers and messages, and `answer` its questions. Gives what ends its call. */
+  run(underWay, itsFetch) {
+    const asking = this.underWay;
+    this.underWay = underWay;
     const bringBack = asGuest(this.now(), itsFetch);
     return (how) => {
       bringBack();
-      this.underWay = undefined;
-      ask("end", how);
+      this.underWay = asking;
+      const unanswered = asking ? undefined : this.workloads.takeUnanswered();
+      ask("end", unanswered ? "raised" : how);
+      if (unanswered) throw unanswered;
     };
+  }
+
+  /** Has a question of the handler answered: by that handler, or for another workload as the test has said. */
+  answerTo(workload, key, method, body) {
+    if ((workload ?? this.place.workload) !== this.place.workload) this.checkGrant("ask", workload, "ask nothing of");
+    const [from] = change("ask", workload, key, method, body);
+    const answer = from ? this.underWay.answer({ key, method, body, from: text(from) }) : this.workloads.answerTo({ workload, key, method, body });
+    if (answer.error) throw failing({ tag: answer.error, val: answer.words });
+    return Uint8Array.from(answer);
+  }
+
+  /** Adds what followers were told meanwhile to `heard`, and gives that. */
+  hear() {
+    for (const [key, kind, topic, data] of rows(4, "told")) {
+      this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), data: text(data ?? "") });
+    }
+    return this.heard;
   }
 
   write(word, ...values) {
@@ -244,9 +335,9 @@ class World {
     this.callers.set(`${this.underWay.key}\0timer ${name}`, this.underWay.fire);
   }
 
-  checkGrant(workload) {
-    if (this.grants?.includes(`call:${workload}`) ?? true) return;
-    const words = `${this.place.workload} may send nothing to ${JSON.stringify(workload)}: deploy it with --grant call:${workload}`;
+  checkGrant(kind, workload, what) {
+    if (this.grants?.includes(`${kind}:${workload}`) ?? true) return;
+    const words = `${this.place.workload} may ${what} ${JSON.stringify(workload)}: deploy it with --grant ${kind}:${workload}`;
     throw failing({ tag: "refused", val: words });
   }
 
@@ -275,8 +366,15 @@ function timers(key, after, limit, none) {
   });
 }
 
-/** The headers of the call of a timer or a message. */
+const isRefusal = (error) => !(error instanceof Declined) && REFUSALS.includes(error?.tag);
+
+/** The headers of the call of a timer, a message or a handler's question. */
 const headersOf = (from) => [["shardloom-from", from]];
+
+/** The request that such a call is to a component of wasi:http. */
+function requestOf(verb, { method, body, from }) {
+  return { method: verb, target: method.startsWith("/") ? method : `/${method}`, headers: headersOf(from), body, scheme: "http" };
+}
 
 /** The first part of a path, as `--key-from path:1` has it. */
 function keyOf(target) {

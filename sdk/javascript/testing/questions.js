@@ -1,0 +1,110 @@
+// The questions of a handler under test: what other workloads answer, and what comes of the replies of its own.
+
+import { bytesOf } from "../src/bytes.js";
+import { decode } from "../src/utf8.js";
+
+/** Bytes of an answer, as on a node. */
+const ANSWER_BYTES_MAX = 1 << 20;
+/** Different questions of one request: it is begun anew for each, so one that always asks something else would never end. */
+const QUESTIONS_MAX = 1000;
+const ERRORS = ["invalid", "refused", "declined", "failed"];
+
+/** Other workloads, which answer as the test says. An answer is bytes, or has an `error` and its `words`. */
+export class Workloads {
+  asked = [];
+  #answers = new Map();
+  #unanswered;
+
+  answers(workload, key, method, answer) {
+    const isError = answer?.error !== undefined;
+    if (isError && !ERRORS.includes(answer.error)) throw new TypeError(`the error of a question is one of ${ERRORS.join(", ")}`);
+    this.#answers.set(JSON.stringify([workload, key, method]), isError ? { words: "", ...answer } : bounded(bytesOf(answer)));
+  }
+
+  answerTo({ workload, key, method, body }) {
+    this.asked.push({ workload, key, method, body, text: decode(body) });
+    const answer = this.#answers.get(JSON.stringify([workload, key, method]));
+    if (answer !== undefined) return answer;
+    const words = [workload, key, method].map((word) => JSON.stringify(word)).join(", ");
+    throw (this.#unanswered = new Error(`the test does not say what ${workload} answers: world.answersOf(${words}, "...")`));
+  }
+
+  /** Gives the error of a question that had no answer, once: the handler may have caught it. */
+  takeUnanswered() {
+    const error = this.#unanswered;
+    this.#unanswered = undefined;
+    return error;
+  }
+}
+
+/** The answer that a reply or a response is. */
+export function answerOf({ status = 200, body }) {
+  if (status < 300) return bounded(body);
+  const words = Buffer.from(body).toString();
+  return status < 500 ? { error: "declined", words } : { error: "failed", words: `it has answered with status ${status}: ${words}` };
+}
+
+/** The answer of a handler that has trapped or written. */
+export function failureOf(error) {
+  return { error: "failed", words: error instanceof Error ? error.message : String(error) };
+}
+
+function bounded(body) {
+  if (body.length <= ANSWER_BYTES_MAX) return body;
+  return { error: "failed", words: `the answer has ${body.length} bytes; at most ${ANSWER_BYTES_MAX} are taken` };
+}
+
+/**
+ * The attempts at one request of a component of wasi:http. Its handler is asynchronous, and `ask` cannot wait for it. So an attempt ends at the
+ * first question to its own workload whose answer is not known. That is answered, and the request begins anew, with the same random numbers.
+ */
+export class Attempts {
+  /** The question that has ended this attempt. */
+  wanted;
+  #answers = new Map();
+  #draws = new Map();
+  #drawn = new Map();
+  #console;
+
+  /** Makes one attempt. */
+  async make(work) {
+    const random = Math.random;
+    [this.wanted, this.#drawn, this.#console] = [undefined, new Map(), console];
+    Math.random = () => this.draw("number", random);
+    try {
+      return await work();
+    } finally {
+      Math.random = random;
+      globalThis.console = this.#console;
+    }
+  }
+
+  /** What earlier attempts have drawn of a kind at this point, or else something new. */
+  draw(kind, fresh) {
+    const at = this.#drawn.get(kind) ?? 0;
+    this.#drawn.set(kind, at + 1);
+    const name = `${kind} ${at}`;
+    if (!this.#draws.has(name)) this.#draws.set(name, fresh());
+    return this.#draws.get(name);
+  }
+
+  answerTo(question) {
+    const answer = this.#answers.get(nameOf(question));
+    if (answer !== undefined) return answer;
+    this.wanted ??= question;
+    // Frameworks print what they catch.
+    globalThis.console = new Proxy({}, { get: () => () => {} });
+    throw new Error("this request begins anew once its question is answered");
+  }
+
+  learn(question, answer) {
+    if (this.#answers.size === QUESTIONS_MAX) {
+      throw new Error(`a request under test asks its own workload at most ${QUESTIONS_MAX} different questions: ${question.method} is one more`);
+    }
+    this.#answers.set(nameOf(question), answer);
+  }
+}
+
+function nameOf({ key, method, body }) {
+  return JSON.stringify([key, method, Buffer.from(body).toString("hex")]);
+}
