@@ -61,7 +61,7 @@ class World {
       open: (name) => new Bucket(name, () => this.full),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
-    this.client = { send: (request) => this.hosts.send(request, this.underWay?.isQuestion ? [] : this.grants) };
+    this.client = { send: (request) => this.hosts.send(request, this.underWay?.isAsked ? [] : this.grants) };
     // What follows is for the test to see.
     this.ending = { exit: () => {} };
     this.random = {
@@ -136,7 +136,7 @@ class World {
     return this.inTurn(() => {
       const begin = () => this.begin(question ? "question" : "begin", key, method);
       begin();
-      return this.answer(handler, { key, keptBelow: 500, isQuestion: question, begin }, { method, target, headers: pairs, body, scheme });
+      return this.answer(handler, { key, keptBelow: 500, begin }, { method, target, headers: pairs, body, scheme });
     });
   }
 
@@ -260,20 +260,23 @@ class World {
       const response = await attempts.make(() => this.attempt(handler, call, request, attempts));
       const question = attempts.wanted;
       if (question === undefined) return response;
-      this.begin("question", question.key, "GET");
-      const asked = this.answer(handler, { key: question.key, keptBelow: 500, isQuestion: true }, requestOf("GET", question));
+      this.begin("question", question.key, question.method);
+      const asked = this.answer(handler, { key: question.key, keptBelow: 500, isAsked: true }, requestOf("GET", question));
       attempts.learn(question, await asked.then(answerOf, failureOf));
     }
   }
 
-  /** What it has changed is kept if the status of the response is below `keptBelow`. Nothing remains of one that wants an answer. */
-  async attempt(handler, { key, keptBelow, isQuestion }, { body, ...head }, attempts) {
+  /**
+   * What it has changed is kept if the status of the response is below `keptBelow`. Nothing remains of one that wants an answer. Where a handler
+   * asks, which `isAsked` says, no request goes to other hosts.
+   */
+  async attempt(handler, { key, keptBelow, isAsked }, { body, ...head }, attempts) {
     const fire = (call) => this.answer(handler, { ...call, keptBelow: 400 }, requestOf("POST", call));
     const answer = (question) => {
       ask("end", "raised");
       return attempts.answerTo(question);
     };
-    const underWay = { key, fire, answer, isQuestion, attempts };
+    const underWay = { key, fire, answer, isAsked, attempts };
     const lists = [this.logged, this.hosts.fetched, this.workloads.asked].map((list) => [list, list.length]);
     const end = this.run(underWay, fetch);
     let how = "raised";
