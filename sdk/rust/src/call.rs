@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
 use crate::host::{Host, Level, Place};
-use crate::sender::{HEADER, Sender};
+use crate::sender::{HEADER, Origin, Sender};
 
 /// What came with a call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,7 +52,15 @@ impl Call {
 
     /// Who has sent this call as a [message](crate::Messages); none for any other call.
     pub fn sender(&self) -> Option<Sender> {
-        self.header(HEADER).and_then(Sender::of)
+        match self.origin() {
+            Origin::Message(sender) => Some(sender),
+            _ => None,
+        }
+    }
+
+    /// Where the call comes from. The node says so, and no client can.
+    pub fn origin(&self) -> Origin {
+        self.header(HEADER).map_or(Origin::Client, Origin::of)
     }
 
     /// The caller's bytes, whole.

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use crate::ask_error::AskError;
 use crate::state_error::StateError;
 
 /// Why a handler does not answer with a reply. Nothing that the call wrote remains.
 ///
-/// The text goes to the caller. A `?` turns a [`StateError`] into one.
+/// The text goes to the caller. A `?` turns a [`StateError`] or an [`AskError`] into one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
     /// The request makes no sense (HTTP 400).
@@ -72,6 +73,12 @@ impl From<StateError> for Failure {
             StateError::TooLarge(words) => Failure::Invalid(words),
             other => Failure::Failed(other.to_string()),
         }
+    }
+}
+
+impl From<AskError> for Failure {
+    fn from(error: AskError) -> Failure {
+        Failure::Failed(error.to_string())
     }
 }
 

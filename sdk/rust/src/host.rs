@@ -103,6 +103,29 @@ pub(crate) trait Host {
     /// Sends a message to a key of a workload, of this one if none is named; or refuses to.
     fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError>;
 
+    /// Asks an object of a workload, of this one if none is named. In a component this and the next three are functions of `imports`,
+    /// as `repeat_timer` is.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn question(
+        self: std::rc::Rc<Self>,
+        workload: Option<&str>,
+        key: &str,
+        method: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, crate::AskError>;
+
+    /// Tells followers once the call is committed, or refuses to.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn publish(&self, topic: &str, data: &str) -> Result<(), StateError>;
+
+    /// Tells followers at once, or refuses to.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn hint(&self, topic: &str, data: &str) -> Result<(), StateError>;
+
+    /// Has followers checked again once the call is committed, or refuses to.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn recheck(&self, topic: &str) -> Result<(), StateError>;
+
     /// Tells where the handler runs.
     fn place(&self) -> Place;
 

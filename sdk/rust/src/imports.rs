@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
 use crate::state_error::StateError;
-use crate::{Call, Dates, Due, Failure, Handler, State, Timer};
+use crate::{AskError, Call, Dates, Due, Failure, Handler, State, Timer};
 
 /// What wit-bindgen makes of `wit/`.
 #[allow(missing_docs, unsafe_code, unreachable_pub, clippy::all)]
@@ -22,7 +22,9 @@ pub mod bindings {
 }
 
 use bindings::exports::shardloom::shard::handler;
-use bindings::shardloom::shard::{calendar, erasure, expiry, messages, shard_info, store, timers};
+use bindings::shardloom::shard::{
+    calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
+};
 use bindings::wasi::{config, logging::logging};
 
 /// Answers one request by a handler.
@@ -154,6 +156,39 @@ pub(crate) fn erase() -> Result<(), StateError> {
         store::StoreError::TooLarge(words) => StateError::Invalid(words),
         error => refused(error),
     })
+}
+
+/// Asks an object of a workload, of this one if none is named.
+pub(crate) fn ask(workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<Vec<u8>, AskError> {
+    questions::ask(workload, key, method, body).map_err(|error| match error {
+        questions::AskError::Invalid(words) => AskError::Invalid(words),
+        questions::AskError::Refused(words) => AskError::Refused(words),
+        questions::AskError::Declined(words) => AskError::Declined(words),
+        questions::AskError::Failed(words) => AskError::Failed(words),
+    })
+}
+
+/// Tells followers once the call is committed, or refuses to.
+pub(crate) fn publish(topic: &str, data: &str) -> Result<(), StateError> {
+    feed::publish(topic, data).map_err(not_told)
+}
+
+/// Tells followers at once, or refuses to.
+pub(crate) fn hint(topic: &str, data: &str) -> Result<(), StateError> {
+    feed::hint(topic, data).map_err(not_told)
+}
+
+/// Has followers checked again once the call is committed, or refuses to.
+pub(crate) fn recheck(topic: &str) -> Result<(), StateError> {
+    feed::recheck(topic).map_err(not_told)
+}
+
+fn not_told(error: feed::FeedError) -> StateError {
+    match error {
+        feed::FeedError::Invalid(words) => StateError::Invalid(words),
+        feed::FeedError::TooLarge(words) => StateError::TooLarge(words),
+        feed::FeedError::Refused(words) => StateError::Refused(words),
+    }
 }
 
 fn milliseconds(time: Duration) -> u64 {

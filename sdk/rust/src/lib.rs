@@ -30,17 +30,21 @@
 //! ```
 //!
 //! The crate knows `wit/` and nothing else of Shardloom. In reading order: [`Call`], [`Reply`] and [`Failure`] are what a
-//! handler speaks in, [`State`] and [`Map`] what it keeps, [`Timers`] what it does later, [`Messages`] what it has others do, [`testing`] what tests it; `host` is the seam between the two
+//! handler speaks in, [`State`] and [`Map`] what it keeps, [`Timers`] what it does later, [`Messages`] what it has others do,
+//! [`Questions`] what it asks them, [`Feed`] what it tells its followers, [`testing`] what tests it; `host` is the seam between the two
 //! hosts, and `imports` the one that is a cluster.
 
+mod ask_error;
 mod call;
 mod failure;
+mod feed;
 mod host;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub mod imports;
 mod map;
 mod messages;
+mod questions;
 mod reply;
 mod sender;
 mod state;
@@ -50,13 +54,16 @@ pub mod testing;
 mod timer;
 mod timers;
 
+pub use ask_error::AskError;
 pub use call::Call;
 pub use failure::Failure;
+pub use feed::Feed;
 pub use host::{Level, Place, Row};
 pub use map::{Key, Map};
 pub use messages::Messages;
+pub use questions::Questions;
 pub use reply::Reply;
-pub use sender::Sender;
+pub use sender::{Origin, Sender};
 pub use state::{Rows, State};
 pub use state_error::StateError;
 pub use timer::{Dates, Due, Timer};

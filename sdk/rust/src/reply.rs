@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// Headers and bytes for the caller.
 ///
 /// Without a `content-type` the caller gets `application/octet-stream`. Hop-by-hop headers and those that begin with
-/// `shardloom-` do not reach it.
+/// `shardloom-` do not reach it. The node reads `shardloom-feed` (see [`Feed`](crate::Feed)) and `shardloom-when-closed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
     /// Headers, in order.

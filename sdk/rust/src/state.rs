@@ -7,8 +7,10 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::feed::Feed;
 use crate::host::{Host, Row};
 use crate::messages::Messages;
+use crate::questions::Questions;
 use crate::state_error::StateError;
 use crate::timers::Timers;
 
@@ -51,6 +53,16 @@ impl State {
     /// Messages to other keys: calls that nobody waits for.
     pub fn messages(&mut self) -> Messages<'_> {
         Messages::new(&self.host)
+    }
+
+    /// Questions to other objects: calls that may not write.
+    pub fn questions(&self) -> Questions<'_> {
+        Questions::new(&self.host)
+    }
+
+    /// What tells those who follow the object of the call.
+    pub fn feed(&mut self) -> Feed<'_> {
+        Feed::new(&self.host)
     }
 
     /// Reads a value; none where the key has none.

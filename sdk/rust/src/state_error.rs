@@ -8,9 +8,11 @@ use std::fmt;
 pub enum StateError {
     /// The key, the value, or all writes of the call together are over a bound, which the text names.
     TooLarge(String),
-    /// No timer can have this name or date, or no message this method, or neither can belong to this key; the text says why.
+    /// No timer can have this name or date, or no message this method, or neither can belong to this key; or there can be no
+    /// such topic. The text says why.
     Invalid(String),
-    /// No message may go to this workload: there is none, or no grant for it.
+    /// No message may go to this workload: there is none, or no grant for it. Or the call is a question, which tells
+    /// followers nothing.
     Refused(String),
     /// With this write the workload would keep more bytes on the shard than it may.
     QuotaExceeded,

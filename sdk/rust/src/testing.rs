@@ -1,23 +1,26 @@
 //! A handler's test without a cluster: one shard, whose state `shardloom world` keeps by the rules of a node.
 //!
-//! In reading order: [`Shard`], what a test speaks to; [`Bounds`], what a call may write; `desk`, what a handler speaks to;
-//! `pipe`, the way to that program.
+//! In reading order: [`Shard`], what a test speaks to; [`Bounds`], what a call may write; [`Told`], what followers hear; `desk`,
+//! what a handler speaks to; `answers`, what its questions get; `pipe`, the way to that program.
 
+mod answers;
 mod bounds;
 mod desk;
 mod pipe;
+mod told;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
 pub use bounds::Bounds;
+pub use told::{Told, ToldKind};
 
 use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
 use crate::sender::{HEADER, Sender};
 use crate::timer::Timer;
-use crate::{Call, Failure, Handler, Reply, State};
+use crate::{AskError, Failure, Handler, Reply};
 use desk::Desk;
 use pipe::{Said, text};
 
@@ -74,7 +77,6 @@ pub struct Message {
 /// ```
 #[derive(Debug)]
 pub struct Shard {
-    handler: Handler,
     desk: Rc<Desk>,
     /// Those that the test has set; else writes have the project's.
     bounds: Option<Bounds>,
@@ -83,7 +85,7 @@ pub struct Shard {
 impl Shard {
     /// An empty shard.
     pub fn new(handler: Handler) -> Shard {
-        Shard { handler, desk: Rc::new(Desk::open()), bounds: None }
+        Shard { desk: Rc::new(Desk::open(handler)), bounds: None }
     }
 
     /// The same with a setting, as `shardloom deploy --config` gives it.
@@ -106,6 +108,18 @@ impl Shard {
     pub fn with_bounds(mut self, bounds: Bounds) -> Shard {
         self.bounds = Some(bounds);
         self.bound_writes(self.bounds);
+        self
+    }
+
+    /// The same with a function that answers for the objects of another workload, by key, method and body. Those of the handler's own
+    /// workload are answered by the handler.
+    #[must_use]
+    pub fn with_answers(
+        self,
+        workload: &str,
+        answers: impl FnMut(&str, &str, &[u8]) -> Result<Vec<u8>, AskError> + 'static,
+    ) -> Shard {
+        self.desk.others.borrow_mut().insert(workload, Box::new(answers));
         self
     }
 
@@ -140,7 +154,7 @@ impl Shard {
     ///
     /// # Panics
     /// Where the handler does (a guest would trap), and if the reply is over a bound, where a node answers `guest-limit`.
-    /// Nothing that the call wrote remains then, too.
+    /// Nothing that the call wrote remains then, too. Also where it asks a workload that has no [answers](Shard::with_answers).
     pub fn call(&mut self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Reply, Failure> {
         self.call_with(key, method, &[], body)
     }
@@ -159,29 +173,47 @@ impl Shard {
         headers: &[(&str, &str)],
         body: impl AsRef<[u8]>,
     ) -> Result<Reply, Failure> {
-        let request = Request {
-            key: key.to_owned(),
-            method: method.to_owned(),
-            headers: headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
-            body: body.as_ref().to_vec(),
-        };
         self.desk.tell("begin", &[key, method]);
-        self.run(request)
+        self.run(request(key, method, headers, body.as_ref()))
+    }
+
+    /// Asks the handler a question, as a client's `GET` does.
+    ///
+    /// # Errors
+    /// Its own failure.
+    ///
+    /// # Panics
+    /// As [`Shard::call`], and if the handler writes, sets a timer or sends a message.
+    pub fn ask(&mut self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Reply, Failure> {
+        self.ask_with(key, method, &[], body)
+    }
+
+    /// Asks the handler a question with headers, whose names are in lower case.
+    ///
+    /// # Errors
+    /// As [`Shard::ask`].
+    ///
+    /// # Panics
+    /// As [`Shard::ask`].
+    pub fn ask_with(
+        &mut self,
+        key: &str,
+        method: &str,
+        headers: &[(&str, &str)],
+        body: impl AsRef<[u8]>,
+    ) -> Result<Reply, Failure> {
+        self.desk.tell("question", &[key, method]);
+        self.run(request(key, method, headers, body.as_ref()))
     }
 
     /// Has the handler carry out a call that has begun.
     fn run(&mut self, request: Request) -> Result<Reply, Failure> {
-        let host: Rc<dyn Host> = self.desk.clone();
         let ended = catch_unwind(AssertUnwindSafe(|| {
-            let result = (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host));
-            result.inspect(|reply| self.bounds.unwrap_or_default().check(reply))
+            self.desk.handle(request).inspect(|reply| self.bounds.unwrap_or_default().check(reply))
         }));
-        let how = match ended {
-            Ok(Ok(_)) => "done",
-            Ok(Err(_)) => "refused",
-            Err(_) => "raised",
-        };
-        self.desk.tell("end", &[how]);
+        if let Err(error) = self.desk.end(&ended) {
+            panic!("the question fails: {}", error.words());
+        }
         ended.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
@@ -231,6 +263,11 @@ impl Shard {
         self.desk.tell("messages", &[]).chunks(5).map(message).collect()
     }
 
+    /// What followers were told since this was last read, in order. Of a call that has failed they have only the hints.
+    pub fn told(&mut self) -> Vec<Told> {
+        self.desk.tell("told", &[]).chunks(4).map(Told::of).collect()
+    }
+
     /// What the test's clock shows, in milliseconds since 1970: it stands still but for [`Shard::advance`].
     pub fn now(&self) -> u64 {
         text(&self.desk.tell("now", &[])[0]).parse().unwrap_or_default()
@@ -266,6 +303,11 @@ impl Shard {
     }
 }
 
+fn request(key: &str, method: &str, headers: &[(&str, &str)], body: &[u8]) -> Request {
+    let headers = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    Request { key: key.to_owned(), method: method.to_owned(), headers, body: body.to_vec() }
+}
+
 impl Bounds {
     fn check(&self, reply: &Reply) {
         let header_bytes: usize = reply.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -284,6 +326,7 @@ mod tests {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
     use super::*;
+    use crate::{Call, State};
 
     /// Writes, and then does as the method says.
     fn write_then(call: &Call, state: &mut State) -> Result<Reply, Failure> {

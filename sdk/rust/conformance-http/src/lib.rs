@@ -7,8 +7,9 @@ use std::sync::Once;
 
 use serde_json::json;
 use shardloom::shard::calendar::{self, Dates};
+use shardloom::shard::questions::{self, AskError};
 use shardloom::shard::timers::{self, Due};
-use shardloom::shard::{erasure, messages, shard_info};
+use shardloom::shard::{erasure, feed, messages, shard_info};
 use wasi::config::store as settings;
 use wasi::keyvalue0_2_0_draft2::store::{self, Bucket};
 use wasi::logging::logging::{self, Level};
@@ -26,6 +27,8 @@ wit_bindgen::generate!({
             import shardloom:shard/calendar@0.1.0;
             import shardloom:shard/messages@0.1.0;
             import shardloom:shard/erasure@0.1.0;
+            import shardloom:shard/questions@0.1.0;
+            import shardloom:shard/feed@0.1.0;
         }
     ",
     path: "../../../wit",
@@ -149,6 +152,12 @@ fn call(method: &str, asked: Asked) -> Result<Answer, Answer> {
             let sent = messages::send(None, &key, &path, &asked.body);
             sent.map(|()| bytes(Vec::new())).map_err(|error| text(500, &format!("{error:?}")))
         }
+        "ask" => ask(asked.text()?),
+        "view" => {
+            let body = kept()?.get(&asked.key).map_err(not_done)?.unwrap_or_default();
+            Ok(Answer { status: 200, headers: vec![("shardloom-feed".to_owned(), b"*".to_vec())], body })
+        }
+        "publish" => publish(&kept()?, &asked.key, asked.text()?),
         "log" => {
             logging::log(Level::Info, "conformance", asked.text()?);
             Ok(bytes(Vec::new()))
@@ -160,6 +169,27 @@ fn call(method: &str, asked: Asked) -> Result<Answer, Answer> {
         "alloc" => allocate_without_end(asked.decimal()?),
         _ => Err(text(400, &format!("there is no method {}", json!(method)))),
     }
+}
+
+fn ask(key: &str) -> Result<Answer, Answer> {
+    let path: String = key.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    questions::ask(None, key, &format!("/{path}/get"), &[]).map(bytes).map_err(|error| {
+        let (case, words) = match error {
+            AskError::Invalid(words) => ("invalid", words),
+            AskError::Refused(words) => ("refused", words),
+            AskError::Declined(words) => ("declined", words),
+            AskError::Failed(words) => ("failed", words),
+        };
+        text(422, &format!("{case}: {words}"))
+    })
+}
+
+fn publish(kept: &Bucket, key: &str, data: &str) -> Result<Answer, Answer> {
+    feed::hint("soon", data).map_err(not_told)?;
+    kept.set(key, data.as_bytes()).map_err(not_done)?;
+    feed::publish("put", data).map_err(not_told)?;
+    feed::recheck("*").map_err(not_told)?;
+    Ok(bytes(Vec::new()))
 }
 
 /// All keys that begin so, page by page.
@@ -219,6 +249,13 @@ fn not_done(error: store::Error) -> Answer {
         store::Error::Other(words) => text(500, &words),
         other => text(500, &format!("{other:?}")),
     }
+}
+
+fn not_told(error: feed::FeedError) -> Answer {
+    let (feed::FeedError::Invalid(words)
+    | feed::FeedError::TooLarge(words)
+    | feed::FeedError::Refused(words)) = error;
+    text(500, &words)
 }
 
 fn no_timer(error: timers::TimerError) -> Answer {

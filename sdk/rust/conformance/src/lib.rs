@@ -18,6 +18,9 @@
 //! | `cancel` | none | `true` if the timer `later` was removed, `false` if there is none |
 //! | `erase` | none | empty; the object of the call is erased |
 //! | `send` | any | empty; the body is sent to the key `KEY-sent`, as a message that calls `put` |
+//! | `ask` | a key | what that key answers to `get`; without an answer `failed`, with the case of the error and its words |
+//! | `view` | none | the value, or nothing, with the header `shardloom-feed: *` |
+//! | `publish` | a text | empty; it is hinted as `soon`, kept under the request's key and published as `put`, and all followers are rechecked |
 //! | `log` | a line | empty; the line is logged at level info |
 //! | `trap` | none | none: it panics |
 //! | `spin` | none | none: it loops without end |
@@ -36,7 +39,7 @@ use shardloom_guest::{Call, Dates, Due, Failure, Level, Reply, State};
 
 shardloom_guest::handler!(handle);
 
-const METHODS: [&str; 23] = [
+const METHODS: [&str; 26] = [
     "echo",
     "put",
     "get",
@@ -56,6 +59,9 @@ const METHODS: [&str; 23] = [
     "cancel",
     "erase",
     "send",
+    "ask",
+    "view",
+    "publish",
     "log",
     "trap",
     "spin",
@@ -123,6 +129,9 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
             state.messages().send(&format!("{}-sent", call.key()), "put", call.body())?;
             Ok(Reply::empty())
         }
+        "ask" => Ok(Reply::bytes(state.questions().ask(call.text()?, "get", "")?)),
+        "view" => Ok(Reply::bytes(state.get(call.key()).unwrap_or_default()).header("shardloom-feed", "*")),
+        "publish" => publish(call, state),
         "log" => {
             call.log(Level::Info, "conformance", call.text()?);
             Ok(Reply::empty())
@@ -134,6 +143,15 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "alloc" => allocate_without_end(decimal(call)?),
         _ => Err(call.no_such_method(&METHODS)),
     }
+}
+
+fn publish(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    let text = call.text()?;
+    state.feed().hint("soon", text)?;
+    state.set(call.key(), text)?;
+    state.feed().publish("put", text)?;
+    state.feed().recheck("*")?;
+    Ok(Reply::empty())
 }
 
 fn allocate_without_end(piece_bytes: usize) -> ! {

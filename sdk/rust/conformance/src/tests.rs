@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use shardloom_guest::testing::{Line, Shard};
-use shardloom_guest::{Failure, Level};
+use shardloom_guest::testing::{Line, Shard, Told};
+use shardloom_guest::{Failure, Level, Reply};
 
 use super::{METHODS, handle};
 
@@ -54,6 +54,22 @@ fn a_timer_fires_when_it_is_due_unless_it_was_cancelled() {
     assert_eq!(shard.advance(Duration::from_millis(1)).len(), 1);
     assert_eq!((shard.value("k").as_deref(), shard.value("other")), (Some(&b"fired"[..]), None));
     assert!(shard.timers("k").is_empty());
+}
+
+#[test]
+fn what_is_published_is_told_viewed_and_asked_for() {
+    let mut shard = shard();
+    assert_eq!(
+        shard.call("other", "ask", "k"),
+        Err(Failure::failed("declined: nothing is kept under this key"))
+    );
+    shard.call("k", "publish", "v").unwrap();
+    assert_eq!(
+        shard.told(),
+        [Told::hint("k", "soon", "v"), Told::event("k", "put", "v"), Told::recheck("k", "*")]
+    );
+    assert_eq!(shard.ask("k", "view", ""), Ok(Reply::bytes("v").header("shardloom-feed", "*")));
+    assert_eq!(shard.call("other", "ask", "k"), Ok(Reply::bytes("v")));
 }
 
 #[test]

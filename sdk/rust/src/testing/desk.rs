@@ -2,18 +2,26 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::Line;
+use super::answers::{Others, heard};
 use super::pipe::{Pipe, Said, Value, text};
+use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
+use crate::sender::HEADER;
 use crate::state_error::StateError;
 use crate::timer::{Dates, Due, Timer};
+use crate::{AskError, Call, Failure, Handler, Reply, State};
 
 /// What a handler under test can ask for.
 #[derive(Debug)]
 pub(super) struct Desk {
     pipe: RefCell<Pipe>,
+    handler: Handler,
+    pub(super) others: RefCell<Others>,
     pub(super) config: RefCell<BTreeMap<String, String>>,
     pub(super) place: RefCell<Place>,
     pub(super) lines: RefCell<Vec<Line>>,
@@ -21,13 +29,29 @@ pub(super) struct Desk {
 
 impl Desk {
     /// With the name and the settings of the project.
-    pub(super) fn open() -> Desk {
-        let (config, place, lines) = Default::default();
-        let desk = Desk { pipe: RefCell::new(Pipe::open()), config, place, lines };
+    pub(super) fn open(handler: Handler) -> Desk {
+        let (others, config, place, lines) = Default::default();
+        let desk = Desk { pipe: RefCell::new(Pipe::open()), handler, others, config, place, lines };
         let project = desk.tell("reset", &[]);
         desk.place.borrow_mut().workload = text(&project[0]);
         desk.config.borrow_mut().extend(project[1..].chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))));
         desk
+    }
+
+    /// Runs the handler for a call or a question that has begun.
+    pub(super) fn handle(self: &Rc<Self>, request: Request) -> Result<Reply, Failure> {
+        let host: Rc<dyn Host> = self.clone();
+        (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host))
+    }
+
+    /// Ends the call or the question as the handler has. A question that has written fails.
+    pub(super) fn end(&self, ended: &std::thread::Result<Result<Reply, Failure>>) -> Result<(), AskError> {
+        let how = match ended {
+            Ok(Ok(_)) => "done",
+            Ok(Err(_)) => "refused",
+            Err(_) => "raised",
+        };
+        self.pipe.borrow_mut().question("end", &[of(how)]).map(drop)
     }
 
     fn ask(&self, word: &str, values: &[Value<'_>]) -> Result<Said, StateError> {
@@ -127,6 +151,38 @@ impl Host for Desk {
 
     fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError> {
         self.ask("send", &[workload.and_then(of), of(key), of(method), Some(body)]).map(drop)
+    }
+
+    fn question(
+        self: Rc<Self>,
+        workload: Option<&str>,
+        key: &str,
+        method: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, AskError> {
+        let line = [workload.and_then(of), of(key), of(method), Some(body)];
+        let said = self.pipe.borrow_mut().question("ask", &line)?;
+        let Some(asker @ Some(_)) = said.first() else {
+            return self.others.borrow_mut().ask(workload.unwrap_or_default(), key, method, body);
+        };
+        let headers = vec![(HEADER.to_owned(), text(asker))];
+        let request =
+            Request { key: key.to_owned(), method: method.to_owned(), headers, body: body.to_vec() };
+        let ended = catch_unwind(AssertUnwindSafe(|| self.handle(request)));
+        self.end(&ended)?;
+        heard(ended)
+    }
+
+    fn publish(&self, topic: &str, data: &str) -> Result<(), StateError> {
+        self.ask("publish", &[of(topic), of(data)]).map(drop)
+    }
+
+    fn hint(&self, topic: &str, data: &str) -> Result<(), StateError> {
+        self.ask("hint", &[of(topic), of(data)]).map(drop)
+    }
+
+    fn recheck(&self, topic: &str) -> Result<(), StateError> {
+        self.ask("recheck", &[of(topic)]).map(drop)
     }
 
     fn place(&self) -> Place {

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use crate::ask_error::AskError;
 use crate::state_error::StateError;
 
 /// The directory of this SDK.
@@ -61,6 +62,31 @@ impl Pipe {
 
     /// Sends a line, and gives the values of the answer, or what a handler is refused with.
     pub(super) fn ask(&mut self, word: &str, values: &[Value<'_>]) -> Result<Said, StateError> {
+        let (case, said) = self.send(word, values);
+        match &*case {
+            "ok" => Ok(said),
+            "invalid" => Err(StateError::Invalid(text(&said[0]))),
+            "refused" => Err(StateError::Refused(text(&said[0]))),
+            "too-large" => Err(StateError::TooLarge(text(&said[0]))),
+            "quota-exceeded" => Err(StateError::QuotaExceeded),
+            _ => panic!("{}", text(&said[0])),
+        }
+    }
+
+    /// The same for a line that begins or ends a question.
+    pub(super) fn question(&mut self, word: &str, values: &[Value<'_>]) -> Result<Said, AskError> {
+        let (case, said) = self.send(word, values);
+        match &*case {
+            "ok" => Ok(said),
+            "invalid" => Err(AskError::Invalid(text(&said[0]))),
+            "refused" => Err(AskError::Refused(text(&said[0]))),
+            "failed" => Err(AskError::Failed(text(&said[0]))),
+            _ => panic!("{}", text(&said[0])),
+        }
+    }
+
+    /// Sends a line, and gives the first word and the values of the answer.
+    fn send(&mut self, word: &str, values: &[Value<'_>]) -> (String, Said) {
         let mut line = word.to_owned();
         for value in values {
             line.push_str(if value.is_some() { " " } else { " -" });
@@ -71,15 +97,7 @@ impl Pipe {
         }
         let answer = self.exchange(&(line + "\n")).unwrap_or_else(|trouble| panic!("{trouble}"));
         let mut words = answer.split(' ');
-        let (case, said) = (words.next().unwrap_or_default(), words.map(bytes).collect::<Said>());
-        match case {
-            "ok" => Ok(said),
-            "invalid" => Err(StateError::Invalid(text(&said[0]))),
-            "refused" => Err(StateError::Refused(text(&said[0]))),
-            "too-large" => Err(StateError::TooLarge(text(&said[0]))),
-            "quota-exceeded" => Err(StateError::QuotaExceeded),
-            _ => panic!("{}", text(&said[0])),
-        }
+        (words.next().unwrap_or_default().to_owned(), words.map(bytes).collect())
     }
 
     /// Gives the line that answers this one, or says why there is none.

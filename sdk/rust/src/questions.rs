@@ -1,0 +1,73 @@
+//! Calls that may not write, and whose answers the handler waits for.
+
+use std::rc::Rc;
+
+use crate::ask_error::AskError;
+use crate::host::Host;
+
+/// Questions to other objects, of this workload or another.
+///
+/// The object's handler is called with the question's method and body, and the body of its reply is the answer. It may neither
+/// write, send, publish nor ask. [`Call::origin`](crate::Call::origin) tells it who asks.
+///
+/// The call's transaction does not cover the answer: the object may change before the call ends. An object that asks itself
+/// answers as it was before the call.
+///
+/// ```
+/// use shardloom_guest::testing::Shard;
+/// use shardloom_guest::{AskError, Call, Failure, Reply, State};
+///
+/// fn shop(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+///     match call.method() {
+///         "price" => state.get(call.key()).map(Reply::bytes).ok_or_else(|| Failure::not_found("not sold")),
+///         "quote" => match state.questions().ask(call.text()?, "price", "") {
+///             Err(AskError::Declined(words)) => Err(Failure::NotFound(words)),
+///             price => Ok(Reply::bytes(price?)),
+///         },
+///         _ => Err(call.no_such_method(&["price", "quote"])),
+///     }
+/// }
+///
+/// let mut shard = Shard::new(shop).with_row_of("tea", "tea", "3");
+/// assert_eq!(shard.call("Ada", "quote", "tea").unwrap().body, b"3");
+/// assert_eq!(shard.call("Ada", "quote", "gold"), Err(Failure::not_found("not sold")));
+/// ```
+pub struct Questions<'a> {
+    #[cfg_attr(target_arch = "wasm32", expect(dead_code, reason = "a component asks by `imports`"))]
+    host: &'a Rc<dyn Host>,
+}
+
+impl<'a> Questions<'a> {
+    pub(crate) fn new(host: &'a Rc<dyn Host>) -> Questions<'a> {
+        Questions { host }
+    }
+
+    /// Asks an object of this workload.
+    ///
+    /// # Errors
+    /// There is no answer; the call goes on.
+    pub fn ask(&self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Vec<u8>, AskError> {
+        self.put(None, key, method, body.as_ref())
+    }
+
+    /// Asks an object of another workload, which this one was granted with `--grant ask:WORKLOAD`.
+    ///
+    /// # Errors
+    /// As [`Questions::ask`]; [`AskError::Refused`] where there is no such workload, or no grant.
+    pub fn ask_of(
+        &self,
+        workload: &str,
+        key: &str,
+        method: &str,
+        body: impl AsRef<[u8]>,
+    ) -> Result<Vec<u8>, AskError> {
+        self.put(Some(workload), key, method, body.as_ref())
+    }
+
+    fn put(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<Vec<u8>, AskError> {
+        #[cfg(target_arch = "wasm32")]
+        return crate::imports::ask(workload, key, method, body);
+        #[cfg(not(target_arch = "wasm32"))]
+        Rc::clone(self.host).question(workload, key, method, body)
+    }
+}

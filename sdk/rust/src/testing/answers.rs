@@ -1,0 +1,70 @@
+//! Who answers a handler's questions in a test: the handler for its own workload, the test for others.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::ask_error::AskError;
+use crate::{Failure, Reply};
+
+/// The most bytes of an answer, as on a node.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// Answers for the objects of a workload, by key, method and body.
+pub(super) type Answerer = Box<dyn FnMut(&str, &str, &[u8]) -> Result<Vec<u8>, AskError>>;
+
+/// The other workloads of a test, by name.
+#[derive(Default)]
+pub(super) struct Others(BTreeMap<String, Answerer>);
+
+impl Others {
+    pub(super) fn insert(&mut self, workload: &str, answerer: Answerer) {
+        self.0.insert(workload.to_owned(), answerer);
+    }
+
+    /// Panics where the test has not said what the workload answers: a handler could take an error for that workload's.
+    pub(super) fn ask(
+        &mut self,
+        workload: &str,
+        key: &str,
+        method: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, AskError> {
+        let Some(answerer) = self.0.get_mut(workload) else {
+            panic!(
+                "the handler asks {key:?} of {workload} for {method:?}, and the test does not say what it answers: \
+                 Shard::with_answers({workload:?}, ...)"
+            )
+        };
+        answerer(key, method, body).and_then(bounded)
+    }
+}
+
+impl fmt::Debug for Others {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+/// What an asker hears of how the handler has ended.
+pub(super) fn heard(ended: std::thread::Result<Result<Reply, Failure>>) -> Result<Vec<u8>, AskError> {
+    match ended {
+        Ok(Ok(reply)) => bounded(reply.body),
+        Ok(Err(failure)) => Err(AskError::Declined(failure.text().to_owned())),
+        Err(panic) => Err(AskError::Failed(format!("the handler has trapped: {}", words(&*panic)))),
+    }
+}
+
+fn bounded(answer: Vec<u8>) -> Result<Vec<u8>, AskError> {
+    match answer.len() {
+        ..=ANSWER_BYTES_MAX => Ok(answer),
+        bytes => {
+            Err(AskError::Failed(format!("the answer has {bytes} bytes; one has at most {ANSWER_BYTES_MAX}")))
+        }
+    }
+}
+
+fn words(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without words")
+}

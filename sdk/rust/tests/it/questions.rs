@@ -1,0 +1,122 @@
+//! Handlers ask, and tests do.
+
+use shardloom_guest::testing::Shard;
+use shardloom_guest::{AskError, Call, Failure, Origin, Reply, State};
+
+/// `ask` writes, asks what its body names as `[workload, key, method]`, and writes again. It replies with what it has heard.
+fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    match call.method() {
+        "ask" => {
+            let (workload, key, method): (Option<String>, String, String) = call.json()?;
+            state.set(call.key(), "asking")?;
+            let heard = match workload {
+                Some(workload) => state.questions().ask_of(&workload, &key, &method, [0, 255]),
+                None => state.questions().ask(&key, &method, [0, 255]),
+            };
+            state.set("after", call.key())?;
+            Ok(heard.map_or_else(|error| Reply::text(error.to_string()), Reply::bytes))
+        }
+        "get" => state.get(call.key()).map(Reply::bytes).ok_or_else(|| Failure::not_found("nothing")),
+        "put" => Ok(state.set(call.key(), "written").map(|()| Reply::empty())?),
+        "send" => Ok(state.messages().send("bob", "put", "").map(|()| Reply::empty())?),
+        "who" => Ok(Reply::text(match call.origin() {
+            Origin::Question(Some(asker)) => format!("{} {} {:?}", asker.workload, asker.key, call.body()),
+            other => format!("{other:?} {:?}", call.header("x-a")),
+        })),
+        "further" => Ok(Reply::bytes(state.questions().ask("bob", "get", "")?)),
+        "long" => Ok(Reply::bytes(state.questions().ask("bob", "get", vec![0; (48 << 10) + 1])?)),
+        "large" => Ok(Reply::bytes(vec![b'x'; call.key().parse().expect("a number")])),
+        _ => panic!("as asked"),
+    }
+}
+
+fn shard() -> Shard {
+    Shard::new(handle).with_row("ada", "before").with_row("bob", "kept")
+}
+
+/// What `ada` hears.
+fn heard(shard: &mut Shard, workload: Option<&str>, key: &str, method: &str) -> String {
+    let body = serde_json::json!([workload, key, method]).to_string();
+    String::from_utf8(shard.call("ada", "ask", body).expect("a reply").body).expect("a text")
+}
+
+#[test]
+fn the_handler_answers_for_its_workload_and_the_call_goes_on() {
+    let mut shard = shard();
+    assert_eq!(heard(&mut shard, None, "bob", "get"), "kept");
+    assert_eq!([shard.value("ada"), shard.value("after")], [Some("asking".into()), Some("ada".into())]);
+    assert_eq!(heard(&mut shard, Some("test"), "bob", "get"), "kept");
+}
+
+#[test]
+fn an_object_that_asks_itself_answers_as_it_was_before_the_call() {
+    assert_eq!(heard(&mut shard(), None, "ada", "get"), "before");
+}
+
+#[test]
+fn whoever_answers_knows_who_asks_and_gets_the_body() {
+    let reply = shard().call("a b/ü", "ask", r#"[null, "bob", "who"]"#).unwrap();
+    assert_eq!(reply.body, "test a b/ü [0, 255]".as_bytes());
+}
+
+#[test]
+fn a_refusal_is_declined_in_the_words_of_the_object() {
+    assert_eq!(heard(&mut shard(), None, "eve", "get"), "declined: nothing");
+}
+
+#[test]
+fn a_question_that_writes_sends_or_panics_fails_and_leaves_nothing() {
+    let mut shard = shard();
+    for method in ["put", "send"] {
+        assert!(heard(&mut shard, None, "bob", method).starts_with("failed: "), "{method}");
+    }
+    assert_eq!(heard(&mut shard, None, "bob", "panic"), "failed: the handler has trapped: as asked");
+    assert_eq!((shard.value("bob"), shard.messages()), (Some("kept".into()), Vec::new()));
+}
+
+#[test]
+fn a_question_may_not_ask() {
+    assert!(heard(&mut shard(), None, "bob", "further").starts_with("declined: refused: "));
+}
+
+#[test]
+fn body_and_answer_have_bounds() {
+    let mut shard = shard();
+    assert!(
+        matches!(shard.call("ada", "long", ""), Err(Failure::Failed(words)) if words.starts_with("invalid: "))
+    );
+    assert_eq!(heard(&mut shard, None, "1048576", "large").len(), 1 << 20);
+    assert!(heard(&mut shard, None, "1048577", "large").starts_with("failed: the answer has 1048577 bytes"));
+}
+
+#[test]
+fn the_test_answers_for_other_workloads() {
+    let mut shard = shard().with_answers("catalog", |key, method, body| match key {
+        "tea" => Ok(format!("{method} {body:?}").into()),
+        _ => Err(AskError::Declined(format!("no {key}"))),
+    });
+    assert_eq!(heard(&mut shard, Some("catalog"), "tea", "price"), "price [0, 255]");
+    assert_eq!(heard(&mut shard, Some("catalog"), "gold", "price"), "declined: no gold");
+}
+
+#[test]
+#[should_panic(expected = r#"the test does not say what it answers: Shard::with_answers("stock""#)]
+fn a_workload_without_answers_is_a_mistake_of_the_test() {
+    let mut shard = shard().with_answers("catalog", |_, _, _| Ok(Vec::new()));
+    heard(&mut shard, Some("stock"), "tea", "count");
+}
+
+#[test]
+fn a_test_asks_as_a_client() {
+    let mut shard = shard();
+    assert_eq!(shard.ask("bob", "get", "").unwrap().body, b"kept");
+    assert_eq!(shard.ask("eve", "get", ""), Err(Failure::not_found("nothing")));
+    assert_eq!(shard.ask_with("bob", "who", &[("x-a", "1")], "").unwrap().body, br#"Client Some("1")"#);
+    assert!(shard.ask("bob", "further", "").unwrap_err().text().starts_with("refused: "));
+}
+
+#[test]
+#[should_panic(expected = "the question fails")]
+fn a_question_of_the_test_may_not_write() {
+    let _ = shard().ask("bob", "put", "");
+}
