@@ -11,7 +11,7 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, python_guest};
 
 /// The guests in Rust: the members of the workspace in `guests/`.
-const RUST_GUESTS: [&str; 26] = [
+const RUST_GUESTS: [&str; 27] = [
     "bank",
     "by-busy-time",
     "by-range",
@@ -26,6 +26,7 @@ const RUST_GUESTS: [&str; 26] = [
     "impure-shard-function",
     "kv",
     "kv-wasi",
+    "live",
     "log",
     "needs-clock",
     "posted",

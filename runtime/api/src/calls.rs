@@ -23,6 +23,13 @@ pub const CALL: Endpoint<CallQuery> =
     Endpoint::open(Verb::Post, "/v1/call/{workload}/{key}", "Call a workload's handler; body in, body out")
         .takes(Content::Bytes("application/octet-stream"))
         .gives(Content::Bytes("application/octet-stream"));
+/// Asks a handler. With `accept: text/event-stream` it opens a feed, with `upgrade: websocket` a socket.
+pub const QUESTION: Endpoint<CallQuery> = Endpoint::open(
+    Verb::Get,
+    "/v1/call/{workload}/{key}",
+    "Ask a workload's handler, which may write nothing; or follow the answer, by server-sent events or a WebSocket",
+)
+.gives(Content::Bytes("application/octet-stream"));
 /// Sends a request to a component of wasi:http.
 pub const WEB: Endpoint = Endpoint::open(
     Verb::Any,

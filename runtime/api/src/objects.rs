@@ -45,6 +45,61 @@ pub const REPLACE: Endpoint<ObjectQuery, (), Mended> = Endpoint::new(
 )
 .takes(Content::Bytes("application/octet-stream"));
 
+/// Puts a question to each object.
+pub const ASK: Endpoint<AskQuery, (), AskLine> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/ask",
+    (Admin, Workload),
+    "Put a question to each object of a workload; a line for each answer that is not empty",
+)
+.takes(Content::Bytes("application/octet-stream"))
+.gives(Content::JsonLines);
+
+/// What all objects are asked.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AskQuery {
+    /// The method that answers; left out, it is empty.
+    pub method: String,
+    /// Only objects whose keys begin like this.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub prefix: String,
+}
+
+/// A line of their answers. They come in the order of the keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub enum AskLine {
+    /// An object has answered with text.
+    Answer {
+        /// Its key.
+        key: String,
+        /// The text.
+        answer: String,
+    },
+    /// An object has answered with other bytes.
+    Bytes {
+        /// Its key.
+        key: String,
+        /// The bytes, written as in a row.
+        escaped: String,
+    },
+    /// An object has not answered.
+    Error {
+        /// Its key.
+        key: String,
+        /// Why.
+        error: String,
+    },
+    /// The last line.
+    End {
+        /// How many objects were asked.
+        asked: u64,
+        /// Shards of which nobody could tell: their objects may be missing.
+        unanswered_shards: Vec<u32>,
+    },
+}
+
 /// Bytes of the rows that replace an object's at most: what a call may write, with room for their keys.
 pub const REPLACED_BYTES_MAX: usize = 20 << 20;
 

@@ -257,8 +257,20 @@ impl Client {
     /// # Errors
     /// As [`Client::send`]; part of the body may have been written then.
     pub fn download(&self, path: &str, silence: Duration, into: &mut impl Write) -> Result<(), ClientError> {
-        let outgoing =
-            Outgoing { deadline: None, silence: Some(silence), ..Outgoing::new(Method::GET, path) };
+        self.stream(Outgoing::new(Method::GET, path), silence, into)
+    }
+
+    /// The same for any request that may be sent twice.
+    ///
+    /// # Errors
+    /// As [`Client::download`].
+    pub fn stream(
+        &self,
+        outgoing: Outgoing<'_>,
+        silence: Duration,
+        into: &mut impl Write,
+    ) -> Result<(), ClientError> {
+        let outgoing = Outgoing { deadline: None, silence: Some(silence), ..outgoing };
         let (mut tried, mut refused, mut hint) = (Vec::new(), None, NONE_RUNS);
         let asked = self.asked(&outgoing);
         for server in &self.servers {

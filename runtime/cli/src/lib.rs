@@ -11,6 +11,7 @@
 
 mod again;
 pub mod agents;
+mod ask;
 mod audit;
 mod backup;
 mod backup_dir;
@@ -220,6 +221,7 @@ pub enum Command {
     Workloads(workloads::Workloads),
     Objects(objects::Objects),
     State(state::State),
+    Ask(ask::Ask),
     Erase(erase::Erase),
     ToObjects(to_objects::ToObjects),
     Timers(timers::Timers),
@@ -269,6 +271,7 @@ impl Command {
             Command::Workloads(workloads) => workloads.run(global),
             Command::Objects(objects) => objects.run(global),
             Command::State(state) => state.run(global),
+            Command::Ask(ask) => ask.run(global),
             Command::Erase(erase) => erase.run(global),
             Command::ToObjects(to_objects) => to_objects.run(global),
             Command::Timers(timers) => timers.run(global),

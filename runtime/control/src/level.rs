@@ -62,7 +62,8 @@ const UNDIVIDED_BATCH_BYTES_MAX: u64 = 1 << 20;
 pub fn of_spec(spec: &WorkloadSpec) -> Level {
     let is_key_given =
         spec.http.as_ref().is_some_and(|http| matches!(http.key_from, KeyFrom::FromResponse(_)));
-    if !spec.admission.host_only.is_empty() || !spec.admission.origins.is_empty() {
+    let asks = spec.grants.iter().any(|grant| matches!(grant, Grant::Ask { .. }));
+    if asks || !spec.admission.host_only.is_empty() || !spec.admission.origins.is_empty() {
         return Level(9);
     }
     if is_key_given || !spec.admission.is_default() {

@@ -183,6 +183,7 @@ impl Bench {
             outgoing: None,
             clock: Clock::default(),
             recipients: Recipients::default(),
+            others: None,
             spans: SpanSink::default(),
         };
         let made = HandlerInstance::instantiate(handler, &limits, setting);
@@ -201,6 +202,7 @@ impl Bench {
             headers: Vec::new(),
             body: vec![b'0'; 100],
             trailers: Vec::new(),
+            purpose: Default::default(),
             http: None,
         };
         let deadline = Instant::now() + Duration::from_secs(10);

@@ -1,6 +1,7 @@
 //! One call, as plain data: request, reply, and every way in which it can end.
 
 use shardloom_objects::Write;
+use shardloom_objects::questions::Purpose;
 
 use crate::bindings::shard_handler::exports::shardloom::shard::handler as wit;
 use crate::fields::readable;
@@ -22,6 +23,8 @@ pub struct Request {
     pub trailers: Vec<(String, String)>,
     /// Where it goes, for a component of wasi:http; `method` is HTTP's then.
     pub http: Option<HttpTarget>,
+    /// Whether it is a question.
+    pub purpose: Purpose,
 }
 
 /// What an HTTP request asks for.

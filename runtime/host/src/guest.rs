@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_objects::StateError;
+use shardloom_objects::questions::Purpose;
 use shardloom_objects::transaction::Transaction;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use wasmtime_wasi::{WasiCtxView, WasiView};
@@ -13,10 +14,12 @@ use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 use crate::bindings::shard_handler as wit;
 use crate::bounds::Bounds;
 use crate::buckets::Buckets;
+use crate::call::Request;
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
+use crate::others::Others;
 use crate::outgoing::{Hooks, Outgoing};
 use crate::recipients::Recipients;
 use crate::run_time::RunTime;
@@ -56,6 +59,10 @@ pub(crate) struct Guest {
     pub(crate) buckets: Buckets,
     /// The key of the call under way: its timers are within reach.
     pub(crate) key: String,
+    /// Whether that call is a question.
+    pub(crate) purpose: Purpose,
+    /// Whom it asks, and who gets its hints.
+    pub(crate) others: Option<Arc<dyn Others>>,
     /// By what its timers are due.
     pub(crate) clock: Clock,
     /// Whom it may send messages to.
@@ -73,12 +80,13 @@ pub(crate) struct Guest {
 
 impl Guest {
     /// Opens the state for a call.
-    pub(crate) fn open(&mut self, key: &str, transaction: Transaction) {
+    pub(crate) fn open(&mut self, request: &Request, transaction: Transaction) {
         self.stage.open(transaction);
         self.buckets.start();
         self.log.begin_call();
         self.key.clear();
-        self.key.push_str(key);
+        self.key.push_str(&request.key);
+        self.purpose = request.purpose;
         if let Some(wasi) = &mut self.wasi {
             wasi.begin();
         }
@@ -120,7 +128,8 @@ impl WasiView for Guest {
 
 impl WasiHttpView for Guest {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        self.wasi().http()
+        let purpose = self.purpose;
+        self.wasi().http(purpose)
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use shardloom_objects::StateView;
 use shardloom_objects::bounds::WriteBounds;
+use shardloom_objects::questions::Purpose;
 use shardloom_objects::transaction::Transaction;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
@@ -28,6 +29,7 @@ use crate::imports::link;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LastWords, SharedLog};
 use crate::missing;
+use crate::others::Others;
 use crate::outgoing::Outgoing;
 use crate::recipients::Recipients;
 use crate::run_time::RunTime;
@@ -80,6 +82,8 @@ pub struct Setting {
     pub clock: Clock,
     /// Whom it may send messages to.
     pub recipients: Recipients,
+    /// Whom it asks, and who gets its hints; without it nobody.
+    pub others: Option<Arc<dyn Others>>,
     /// Where the spans go that it adds to traces.
     pub spans: SpanSink,
 }
@@ -165,7 +169,7 @@ impl HandlerInstance {
                 instances_max()
             ))
         })?;
-        let Setting { place, config, log, outgoing, clock, recipients, spans } = setting;
+        let Setting { place, config, log, outgoing, clock, recipients, others, spans } = setting;
         let guest = Guest {
             place,
             config,
@@ -175,6 +179,8 @@ impl HandlerInstance {
             stage: Stage::default(),
             buckets: Buckets::new(limits),
             key: String::new(),
+            purpose: Purpose::Call,
+            others,
             clock,
             recipients,
             spans,
@@ -241,7 +247,7 @@ impl HandlerInstance {
             return CallEnd { result: Err(CallError::Dead), writes: Vec::new() };
         }
         let guest = self.store.data_mut();
-        guest.open(&request.key, Transaction::new(state, self.write_bounds));
+        guest.open(&request, Transaction::new(state, self.write_bounds));
         guest.trace = CallTrace::of(&request.headers);
         let result = self.run(request, deadline).await;
         // The state is released however the call ends.

@@ -3,7 +3,7 @@
 use wasmtime::component::{HasSelf, Linker};
 
 use crate::bindings::shard_handler::shardloom::shard::{
-    calendar, erasure, expiry, messages, shard_info, store, timers,
+    calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
 };
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
@@ -33,6 +33,8 @@ pub(crate) fn link<'a>(
     expiry::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     erasure::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     messages::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    questions::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     config::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -30,7 +30,8 @@ pub mod host;
 pub mod limits;
 pub mod logs;
 pub mod options;
-pub mod outgoing;
+pub mod others;
+mod outgoing;
 pub mod refusal;
 pub mod shard_function;
 pub mod stop;
@@ -59,7 +60,9 @@ mod missing;
 mod outline;
 mod own_erasure;
 mod own_expiry;
+mod own_feed;
 mod own_messages;
+mod own_questions;
 mod own_timers;
 mod plain_store;
 mod pure;
@@ -87,11 +90,13 @@ pub use limits::{Limits, LimitsError};
 pub use logs::{GuestLine, LastWords, LogLevel, LogSink, SharedLog};
 pub use memory::{bound_memory, memory_is_short};
 pub use options::{CompileBounds, Compiler, HostOptions};
+pub use others::{Ask, Others, Unanswered};
 pub use outgoing::{AHEAD_BYTES_MAX, Outgoing, OutgoingBody, OutgoingError, Patience, Sent};
 pub use outline::{Inspection, Standing, inspect};
 pub use recipients::Recipients;
 pub use refusal::Refusal;
 pub use shard_function::{ShardFunction, ShardFunctionError};
+pub use shardloom_objects::questions::Purpose;
 pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shardloom_objects::{Scan, StateError, StateView, Write};
 pub use slots::instances_max;
@@ -100,6 +105,6 @@ pub use streams::{BodyError, Broken, IncomingBody, Part, Streams};
 pub use turns::computing_max;
 pub use weigher::{ShardLoad, Weigher, WeigherError};
 pub use world::{
-    World, erases_objects, has_calendar, has_values_expire, missing, outgoing_http, sends_messages,
-    sets_timers,
+    World, asks, erases_objects, has_calendar, has_values_expire, missing, outgoing_http, publishes,
+    sends_messages, sets_timers,
 };

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
+use shardloom_objects::questions::Purpose;
 use tokio::sync::Semaphore;
 use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpHooks};
 
@@ -113,11 +114,14 @@ pub(crate) struct Hooks {
     under_way: Arc<Semaphore>,
     /// Bodies that the call under way has opened.
     bodies: u32,
+    /// What that call is for.
+    pub(crate) purpose: Purpose,
 }
 
 impl Hooks {
     pub(crate) fn new(outgoing: Option<Arc<dyn Outgoing>>) -> Hooks {
-        Hooks { outgoing, under_way: Arc::new(Semaphore::new(REQUESTS_MAX)), bodies: 0 }
+        let under_way = Arc::new(Semaphore::new(REQUESTS_MAX));
+        Hooks { outgoing, under_way, bodies: 0, purpose: Purpose::Call }
     }
 
     /// Another call begins.
@@ -150,7 +154,8 @@ impl WasiHttpHooks for Hooks {
         options: Option<RequestOptions>,
         _errors: Driver,
     ) -> Box<dyn Future<Output = Result<(http::Response<WasiBody>, Driver), WasiError>> + Send> {
-        let Some(outgoing) = self.outgoing.clone() else {
+        let Some(outgoing) = self.outgoing.clone().filter(|_| self.purpose != Purpose::ObjectsQuestion)
+        else {
             return Box::new(async { Err(WasiError::HttpRequestDenied) });
         };
         let Ok(permit) = Arc::clone(&self.under_way).try_acquire_owned() else {

@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use bytes::Bytes;
+use shardloom_objects::questions::Purpose;
 use tokio::io::AsyncWrite;
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
@@ -82,7 +83,8 @@ impl Wasi {
     }
 
     /// In the form that wasmtime's part for wasi:http takes.
-    pub(crate) fn http(&mut self) -> WasiHttpCtxView<'_> {
+    pub(crate) fn http(&mut self, purpose: Purpose) -> WasiHttpCtxView<'_> {
+        self.hooks.purpose = purpose;
         WasiHttpCtxView { ctx: &mut self.http, table: &mut self.table, hooks: &mut self.hooks }
     }
 }

@@ -19,13 +19,15 @@ pub enum World {
 }
 
 /// Imports that a handler always gets. Our own interfaces match within 0.1.x, which only adds functions.
-const HANDLER_GRANTS: [&str; 15] = [
+const HANDLER_GRANTS: [&str; 17] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
     MESSAGES,
     EXPIRY,
     ERASURE,
+    QUESTIONS,
+    FEED,
     "shardloom:shard/shard-info@0.1.",
     "wasi:logging/logging@0.1.0-draft",
     "wasi:config/store@0.2.0-rc.1",
@@ -58,6 +60,10 @@ const MESSAGES: &str = "shardloom:shard/messages@0.1.";
 const EXPIRY: &str = "shardloom:shard/expiry@0.1.";
 /// The import by which a component erases objects.
 const ERASURE: &str = "shardloom:shard/erasure@0.1.";
+/// The import by which a component asks other objects.
+const QUESTIONS: &str = "shardloom:shard/questions@0.1.";
+/// The import by which a component tells followers.
+const FEED: &str = "shardloom:shard/feed@0.1.";
 
 /// Imports that every workload gets as well, because compilers for many languages import WASI whatever the
 /// program does. There is nothing behind files, sockets and the environment.
@@ -161,6 +167,16 @@ pub fn has_values_expire(imports: &[String]) -> bool {
 /// Whether a component can erase objects.
 pub fn erases_objects(imports: &[String]) -> bool {
     imports.iter().any(|import| stands_for(ERASURE, import))
+}
+
+/// Whether a component can ask other objects.
+pub fn asks(imports: &[String]) -> bool {
+    imports.iter().any(|import| stands_for(QUESTIONS, import))
+}
+
+/// Whether a component can tell followers.
+pub fn publishes(imports: &[String]) -> bool {
+    imports.iter().any(|import| stands_for(FEED, import))
 }
 
 /// Whether a component imports anything of WASI 0.3, which is asynchronous.

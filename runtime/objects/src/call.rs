@@ -155,7 +155,8 @@ impl Transaction {
     /// Sends a message to a workload. `known` says up to which entry of the control log it is known that it may
     /// go there, or why it may not.
     pub fn send(&mut self, workload: &str, mut sent: Sent, known: Result<u64, String>) -> Answer<()> {
-        let keys = check_end("the message's key", &sent.to).and(check_end("the call's key", &sent.from));
+        let keys = check_key("the message's key", &sent.to, "messages");
+        let keys = keys.and(check_key("the call's key", &sent.from, "messages"));
         let checked = keys.and(check_method("message", &sent.method)).map_err(Refused::Invalid);
         sent.known = match checked.and(known.map_err(Refused::NotGranted)) {
             Ok(known) => known,
@@ -203,14 +204,14 @@ fn check_owner(key: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a key can send or get messages.
-fn check_end(what: &str, key: &str) -> Result<(), String> {
+/// Whether a key can have messages, questions or followers.
+pub(crate) fn check_key(what: &str, key: &str, has: &str) -> Result<(), String> {
     if key.len() > KEY_BYTES_MAX {
         let bytes = key.len();
-        return Err(format!("{what} has {bytes} bytes; with messages a key has at most {KEY_BYTES_MAX}"));
+        return Err(format!("{what} has {bytes} bytes; with {has} a key has at most {KEY_BYTES_MAX}"));
     }
     if key.contains('\0') {
-        return Err(format!("{what} has a zero byte: it can have no messages"));
+        return Err(format!("{what} has a zero byte: it can have no {has}"));
     }
     Ok(())
 }
@@ -224,7 +225,7 @@ fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-fn check_method(of: &str, method: &str) -> Result<(), String> {
+pub(crate) fn check_method(of: &str, method: &str) -> Result<(), String> {
     match method.len() {
         0..=METHOD_BYTES_MAX => Ok(()),
         bytes => {

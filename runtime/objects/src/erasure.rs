@@ -1,4 +1,4 @@
-//! Erases an object: its values, its timers, the messages for it, and the replies that are kept of its calls.
+//! Erases an object: its values, its timers, the messages for it, its sockets, and the replies that are kept of its calls.
 //!
 //! ```text
 //! 0x0f, 0x06, the object's key    the numbers of the next message and of the next reply (8 bytes each, big-endian)
@@ -20,7 +20,7 @@ use crate::messages::{self, GIVEN_UP, WAITING};
 use crate::rows::{ERASED, after};
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{self, ERASING, EXPIRING, Timer, TimerName};
-use crate::{object, replies};
+use crate::{object, replies, sockets};
 
 /// Rows that one step removes at most, and about the bytes that it reads. A batch has each key up to four times.
 const STEP: (usize, usize) = (500, 128 << 10);
@@ -128,9 +128,10 @@ pub(crate) fn mark(key: &str) -> Bytes {
 }
 
 /// The rows that go, in their order; of messages those before a number. What stands beside a row goes with it.
-fn rows_of(key: &str, message: u64) -> [Range<Bytes>; 4] {
+fn rows_of(key: &str, message: u64) -> [Range<Bytes>; 5] {
     let messages = |kind| messages::before(kind, key)..messages::row(kind, key, message);
-    [timers::of_guest(key), messages(WAITING), messages(GIVEN_UP), object::prefix(key)..object::after(key)]
+    let values = object::prefix(key)..object::after(key);
+    [timers::of_guest(key), messages(WAITING), messages(GIVEN_UP), sockets::rows_of(key), values]
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! What a key keeps beside its guest's values, and what follows from it: timers, messages, values that
-//! expire, parts of large values, and replies.
+//! expire, parts of large values, replies, and events.
 //!
 //! This crate is pure. It reads rows through [`StateView`] and returns the changes to be written. It must
 //! never know a task, a clock, a disk or wasmtime, so the simulation runs it as it is.
@@ -12,6 +12,8 @@
 //! - [`outbox`]: what becomes of messages that are sent; [`inbox`]: and of those that arrive;
 //! - [`transaction`] with [`bounds`] and [`scan`]: what a call sees and may write; [`call`]: its other imports;
 //! - [`sweep`]: how what has expired goes; [`unexpired`]: what calls see meanwhile; [`erasure`]: how an object goes;
+//! - [`questions`]: calls that write nothing; [`feed`]: events at their owner; [`following`]: and at the nodes of followers;
+//!   [`sockets`]: how an object hears of their ends;
 //! - [`extract`]: one object out of a backup; [`rescoping`]: the rows of a shard as those of objects;
 //! - [`turns`]: what runs next on a node, by what its [`looks`] find; [`channels`]: where it delivers next; [`waits`]: why
 //!   something has not run;
@@ -27,6 +29,8 @@ pub mod erasure;
 pub mod expiring;
 pub mod expiry;
 pub mod extract;
+pub mod feed;
+pub mod following;
 pub mod inbox;
 pub mod key_layout;
 pub mod looks;
@@ -35,10 +39,12 @@ pub mod messages;
 pub mod object;
 pub mod outbox;
 pub mod parts;
+pub mod questions;
 pub mod replies;
 pub mod rescoping;
 pub mod rows;
 pub mod scan;
+pub mod sockets;
 pub mod state;
 pub mod sweep;
 pub mod timers;

@@ -43,6 +43,9 @@ pub const RETAINED: u8 = Kind::MessageRetained as u8;
 /// The row with the next number.
 pub const NEXT: [u8; 1] = [Kind::MessageNumber as u8];
 
+/// Stands for the workload where a message tells of the end of a socket; the key is the socket. No workload's name begins so.
+pub const SOCKET_SENDER: &str = ".socket";
+
 /// The form in which messages are written.
 const VERSION: u8 = 1;
 /// Bytes of a shard's number, and of an origin.
@@ -84,6 +87,9 @@ impl Arrived {
     /// Who calls, as its guest is told; none where a client has sent it.
     pub fn sender(&self) -> Option<String> {
         let (workload, key) = self.from.as_ref()?;
+        if workload == SOCKET_SENDER {
+            return Some(format!("socket {key}"));
+        }
         Some(format!("message {workload} {}", utf8_percent_encode(key, NON_ALPHANUMERIC)))
     }
 }

@@ -15,7 +15,7 @@ use shardloom_protocol::workload::StateScope;
 
 use crate::expiry::{of_value, value_of};
 use crate::key_layout::{OUTBOX, TIMERS};
-use crate::rows::{ERASED, Kind};
+use crate::rows::{ERASED, EVENTS, Kind};
 use crate::state::{Scan, StateError, StateView, Write};
 
 /// Bytes of an object's key: with the guest's own key, the bucket's name and what is between them, a key of the state has 2 KiB
@@ -61,12 +61,12 @@ pub fn placed(scope: StateScope, object: &str, writes: Vec<Write>) -> Vec<Write>
 }
 
 /// The key that a row of an object has in the workload's state. Those of its timers and its erasure have the object's key
-/// already, and messages are of all objects. One that says when a value expires has the value's key behind its own bytes.
+/// already, messages are of all objects, and events get theirs later. One that says when a value expires has the value's key behind its own bytes.
 fn row_of(prefix: &[u8], key: &[u8]) -> Vec<u8> {
     match (key.first(), value_of(key)) {
         (_, Some(key)) => of_value(&[prefix, key].concat()).into(),
         (Some(&(TIMERS | OUTBOX)), _) => key.to_vec(),
-        _ if key.starts_with(&ERASED) => key.to_vec(),
+        _ if key.starts_with(&ERASED) || key == EVENTS => key.to_vec(),
         _ => [prefix, key].concat(),
     }
 }

@@ -36,7 +36,8 @@ pub enum Kind {
     MessageNumber = 0x0d,
     /// One whose arrival is confirmed while a backup is made.
     MessageRetained = 0x0e,
-    /// When a value [expires](crate::expiry), or its [parts](crate::parts); that an object is [erased](crate::erasure).
+    /// When a value [expires](crate::expiry), or its [parts](crate::parts); that an object is [erased](crate::erasure);
+    /// its [feed](crate::feed) and its [sockets](crate::sockets).
     BesideValue = 0x0f,
     /// A value of an [object](crate::object).
     ObjectValue = 0x10,
@@ -104,12 +105,21 @@ pub const GONE_SINCE: u32 = 9;
 pub(crate) const ERASED: [u8; 2] = [Kind::BesideValue as u8, 6];
 /// The lowest level of formats whose builds know them.
 pub const ERASED_SINCE: u32 = 9;
+/// Begins the heads of [feeds](crate::feed).
+pub(crate) const HEADS: [u8; 2] = [Kind::BesideValue as u8, 7];
+/// Begins the rows with their events.
+pub const EVENTS: [u8; 2] = [Kind::BesideValue as u8, 8];
+/// Begins the rows of [sockets](crate::sockets).
+pub const WATCHED: [u8; 2] = [Kind::BesideValue as u8, 9];
+/// The lowest level of formats whose builds know these three, and questions.
+pub const LIVE_SINCE: u32 = 9;
 
 /// The lowest level of formats whose builds keep a row right; none for one of a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {
     match row.first_chunk() {
         Some(&GONE) => Some(GONE_SINCE),
         Some(&ERASED) => Some(ERASED_SINCE),
+        Some(&(HEADS | EVENTS | WATCHED)) => Some(LIVE_SINCE),
         _ => Kind::of(row).map(Kind::level),
     }
 }

@@ -39,6 +39,12 @@ pub const EXPIRING: &str = "\x02";
 /// The name of the timer by which the rows of its key go once that is [erased](crate::erasure).
 pub const ERASING: &str = "\x03";
 
+/// The name of the timer by which the [feed](crate::feed) of its key goes once nobody follows.
+pub const FOLLOWED: &str = "\x04";
+
+/// The name of the timer by which the nodes of its key's [sockets](crate::sockets) are asked.
+pub const SOCKETS: &str = "\x05";
+
 /// Begins the rows by which they are found when they are due.
 pub const DUE: u8 = Kind::TimerDue as u8;
 /// Begins the rows of those that somebody should look at.

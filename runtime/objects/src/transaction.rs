@@ -15,11 +15,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom_protocol::live::Entry;
 
 use crate::bounds::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Refused, WriteBounds};
 use crate::expiry::of_value;
 use crate::key_layout::Space;
-use crate::rows::after;
+use crate::rows::{EVENTS, after};
 use crate::scan::{Filling, Page};
 use crate::state::{Scan, StateError, StateView, Write};
 
@@ -42,6 +43,9 @@ pub struct Transaction {
     writes: u64,
     /// Messages that it has sent.
     pub(crate) sent: u32,
+    /// What it tells followers, and the bytes of that.
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries_bytes: usize,
 }
 
 /// The final change to a key.
@@ -79,6 +83,8 @@ impl Transaction {
             reserved_bytes: 0,
             writes: 0,
             sent: 0,
+            entries: Vec::new(),
+            entries_bytes: 0,
         }
     }
 
@@ -293,14 +299,15 @@ impl Transaction {
 
     /// Whether the call has changed nothing.
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
+        self.changes.is_empty() && self.entries.is_empty()
     }
 
     /// The changes of the call, sorted by key.
     pub fn into_writes(self) -> Vec<Write> {
         let write = |(key, change): (Bytes, Change)| Write { key, value: change.value };
         let mut writes: Vec<Write> = self.changes.into_iter().map(write).collect();
-        if !self.expires.is_empty() {
+        if !self.expires.is_empty() || !self.entries.is_empty() {
+            writes.extend((!self.entries.is_empty()).then(|| staged(&self.entries)));
             let time = |time: u64| Some(Bytes::copy_from_slice(&time.to_be_bytes()));
             let expires = self.expires.iter();
             writes.extend(expires.map(|(key, at)| Write { key: of_value(key), value: time(*at) }));
@@ -308,6 +315,12 @@ impl Transaction {
         }
         writes
     }
+}
+
+/// The [staged](crate::feed) row by which a call tells these entries.
+pub fn staged(entries: &[Entry]) -> Write {
+    let entries = postcard::to_allocvec(entries).expect("texts and numbers have an encoding");
+    Write { key: Bytes::from_static(&EVENTS), value: Some(entries.into()) }
 }
 
 /// Bytes that a key and its value have in the state.

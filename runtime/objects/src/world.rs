@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom_protocol::live::Entry;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{Run, in_order};
@@ -14,7 +15,6 @@ use shardloom_sharding::timers::{Run, in_order};
 use crate::bounds::WriteBounds;
 use crate::erasure::{self, Erasure};
 use crate::expiring::{next_alarm, with_expiry};
-use crate::inbox;
 use crate::memory::Rows;
 use crate::messages::{Arrived, Sent, Staged, WAITING, decode, of_row};
 use crate::object::{ObjectState, placed};
@@ -24,6 +24,7 @@ use crate::state::{StateError, StateView, Write};
 use crate::sweep::Sweep;
 use crate::timers::{EXPIRING, MESSAGES, Timer, TimerName, due_row, due_until, with_index};
 use crate::transaction::Transaction;
+use crate::{feed, inbox};
 
 /// What the clock shows at first, in milliseconds since 1970: the beginning of 2030.
 const BEGIN: u64 = 1_893_456_000_000;
@@ -143,16 +144,17 @@ impl World {
         next.map(|(number, message)| self.call(&key, Cause::Message(number, message))).transpose()
     }
 
-    /// Ends a call of the workload of this name. What it has changed is kept if it is done.
+    /// Ends a call of the workload of this name. If it is done, what it has changed is kept, and what it tells followers is returned.
     pub fn end(
         &mut self,
         Call { key, transaction, cause }: Call,
         run: Run,
         own: &str,
-    ) -> Result<(), StateError> {
+    ) -> Result<Vec<Entry>, StateError> {
         let mut writes = placed(self.scope, &key, transaction.into_writes());
         writes.retain(|_| run == Run::Done);
         let sent: Vec<Write> = writes.extract_if(.., |write| Staged::of_row(&write.key).is_some()).collect();
+        let told = writes.extract_if(.., |write| feed::is_staged(write)).next().and_then(|write| write.value);
         match cause {
             Cause::Test => {}
             Cause::Timer(name, timer) => {
@@ -176,7 +178,8 @@ impl World {
         while let Some(step) = erasure.step(&*self.rows, self.now)? {
             self.write(step.writes)?;
         }
-        self.post(own, &sent)
+        self.post(own, &sent)?;
+        told.map_or(Ok(Vec::new()), |told| feed::entries_of(&told))
     }
 
     /// The messages that were sent and are not over, in the order in which they were sent.

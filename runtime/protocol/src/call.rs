@@ -86,6 +86,16 @@ pub struct GuestReply {
     pub body: Bytes,
 }
 
+impl GuestReply {
+    /// The first header of a name. Guests may write names in capitals.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers
+            .iter()
+            .find(|(given, _)| given.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
+    }
+}
+
 /// How a call ended at the owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CallReply {

@@ -11,7 +11,7 @@ const HOST_BYTES_MAX: usize = 253;
 /// Bytes of a workload's name.
 const WORKLOAD_BYTES_MAX: usize = 255;
 
-/// One grant. Written `http:HOST`, `http:HOST:PORT` or `call:WORKLOAD`.
+/// One grant. Written `http:HOST`, `http:HOST:PORT`, `call:WORKLOAD` or `ask:WORKLOAD`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Grant {
@@ -27,11 +27,18 @@ pub enum Grant {
         /// Its name.
         workload: String,
     },
+    /// Questions to the keys of another workload. Of level 9.
+    Ask {
+        /// Its name.
+        workload: String,
+    },
 }
 
 /// What was written is no grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no grant: write http:HOST or http:HOST:PORT with the name of one host, or call:WORKLOAD")]
+#[error(
+    "{0:?} is no grant: write http:HOST or http:HOST:PORT with the name of one host, call:WORKLOAD or ask:WORKLOAD"
+)]
 pub struct GrantError(String);
 
 impl Grant {
@@ -44,6 +51,11 @@ impl Grant {
     /// Whether it lets messages go to that workload.
     pub fn allows_messages(&self, to: &str) -> bool {
         matches!(self, Grant::Call { workload } if workload == to)
+    }
+
+    /// Whether it lets questions go to that workload.
+    pub fn allows_questions(&self, to: &str) -> bool {
+        matches!(self, Grant::Ask { workload } if workload == to)
     }
 }
 
@@ -58,9 +70,12 @@ impl FromStr for Grant {
 
     fn from_str(text: &str) -> Result<Grant, GrantError> {
         let error = || GrantError(text.to_owned());
+        let named = |name: &str| (1..=WORKLOAD_BYTES_MAX).contains(&name.len()).then(|| name.to_owned());
         if let Some(workload) = text.strip_prefix("call:") {
-            let fits = (1..=WORKLOAD_BYTES_MAX).contains(&workload.len());
-            return if fits { Ok(Grant::Call { workload: workload.to_owned() }) } else { Err(error()) };
+            return named(workload).map(|workload| Grant::Call { workload }).ok_or_else(error);
+        }
+        if let Some(workload) = text.strip_prefix("ask:") {
+            return named(workload).map(|workload| Grant::Ask { workload }).ok_or_else(error);
         }
         let place = text.strip_prefix("http:").ok_or_else(error)?;
         let (host, port) = match place.rsplit_once(':') {
@@ -84,6 +99,7 @@ impl fmt::Display for Grant {
         let (host, port) = match self {
             Grant::Http { host, port } => (host, port),
             Grant::Call { workload } => return write!(f, "call:{workload}"),
+            Grant::Ask { workload } => return write!(f, "ask:{workload}"),
         };
         match (host.contains(':'), port) {
             (false, None) => write!(f, "http:{host}"),

@@ -3,7 +3,7 @@
 //! In reading order: [`envelope`] is what every message starts with, [`digest`] names components,
 //! [`workload`] says what is deployed, with [`key_from`], [`grant`], [`origin`] and [`admission`] in it, [`placement`] where its keys
 //! are, [`call`] is a call on its way, with [`trailers`] in it, [`batch`] is what it writes, [`peer`] is everything that two servers
-//! say to each other, with [`objects`], [`timers`], [`messages`] and [`secret_keys`], [`shard_file`] is a shard's state in a backup, [`kept`] what a backup knows of
+//! say to each other, with [`objects`], [`timers`], [`messages`], [`live`] and [`secret_keys`], [`shard_file`] is a shard's state in a backup, [`kept`] what a backup knows of
 //! workloads, [`waits`] why a timer or a message has not run.
 
 pub mod admission;
@@ -14,6 +14,7 @@ pub mod envelope;
 pub mod grant;
 pub mod kept;
 pub mod key_from;
+pub mod live;
 pub mod messages;
 pub mod objects;
 pub mod origin;

@@ -12,6 +12,7 @@ use crate::admission::KeyLimit;
 use crate::call::{Call, CallReply};
 use crate::digest::Digest;
 use crate::envelope::{self, EnvelopeError, Kind};
+use crate::live::{LiveReply, LiveRequest};
 use crate::messages::{
     DeliveryCall, HeldMessages, MessageCall, MessageTrouble, MessagesAsk, MessagesFound, SentAsk, SentFate,
 };
@@ -133,6 +134,8 @@ pub enum PeerRequest {
     Fullest,
     /// Pass a call on to a node that I do not reach; the reply is a call's. Of level 9.
     Relay(Box<Relay>),
+    /// A question, or something about feeds and sockets. Of level 9.
+    Live(Box<LiveRequest>),
 }
 
 /// The answer to the request of the same name.
@@ -208,6 +211,8 @@ pub enum PeerReply {
     HeldMessages(Vec<HeldMessages>),
     /// To [`PeerRequest::Fullest`].
     Fullest(Vec<Fullest>),
+    /// To [`PeerRequest::Live`].
+    Live(LiveReply),
 }
 
 /// The shard on which a workload keeps most, of those of one node.

@@ -11,15 +11,19 @@
 //! - [`expiry`]: a value that expires.
 //! - [`parts`]: a value in parts.
 //! - [`objects`]: what objects of a workload share.
+//! - [`questions`], [`feeds`], [`sockets`]: objects that are asked, followed and talked to.
 
 pub mod cluster;
 pub mod expiry;
+pub mod feeds;
 pub mod messages;
 pub mod model;
 pub mod objects;
 pub mod parts;
+pub mod questions;
 pub mod random;
 pub mod rules;
 mod shard_log;
+pub mod sockets;
 pub mod tasks;
 pub mod timers;

@@ -6,10 +6,12 @@ pub(super) type Embedded = (&'static str, &'static str);
 pub(super) const WIT: &[Embedded] = &[
     ("calendar.wit", include_str!("../../../../wit/calendar.wit")),
     ("erasure.wit", include_str!("../../../../wit/erasure.wit")),
+    ("feed.wit", include_str!("../../../../wit/feed.wit")),
     ("handler.wit", include_str!("../../../../wit/handler.wit")),
     ("loads.wit", include_str!("../../../../wit/loads.wit")),
     ("expiry.wit", include_str!("../../../../wit/expiry.wit")),
     ("messages.wit", include_str!("../../../../wit/messages.wit")),
+    ("questions.wit", include_str!("../../../../wit/questions.wit")),
     ("shard-info.wit", include_str!("../../../../wit/shard-info.wit")),
     ("store.wit", include_str!("../../../../wit/store.wit")),
     ("timers.wit", include_str!("../../../../wit/timers.wit")),

@@ -3,10 +3,13 @@
 use anyhow::{Context, bail};
 use shardloom_api::workloads::Manifest;
 use shardloom_objects::bounds::{Refused, WriteBounds};
+use shardloom_objects::feed::check_hint;
 use shardloom_objects::key_layout::split;
 use shardloom_objects::messages::Sent;
 use shardloom_objects::object::KEY_BYTES_MAX;
+use shardloom_objects::questions::{self, Purpose};
 use shardloom_objects::world::{Call, Waiting, World};
+use shardloom_protocol::live::{Entry, Event, ObjectName, Question};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::timers::Run;
 
@@ -24,6 +27,12 @@ pub(super) struct Session {
     /// The workload's name: a test may take another.
     name: String,
     call: Option<Call>,
+    /// Whether that call is a question.
+    purpose: Purpose,
+    /// The call that has asked it.
+    asking: Option<Call>,
+    /// What followers were told: key, kind and event.
+    told: Vec<(String, &'static str, Event)>,
     /// The key and the method of the last call.
     key: String,
     method: String,
@@ -35,8 +44,8 @@ impl Session {
         let scope = manifest.map(|manifest| manifest.state_scope).unwrap_or_default();
         let world = World::new(scope, bounds_of(manifest));
         let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
-        let (key, method) = Default::default();
-        Session { project, world, name, call: None, key, method }
+        let (key, method, purpose, told) = Default::default();
+        Session { project, world, name, call: None, purpose, asking: None, told, key, method }
     }
 
     /// The line that answers a line.
@@ -66,7 +75,17 @@ impl Session {
             "name" => asked.next().map(|name| self.name = name).map(|()| said),
             "bounds" => self.bound_writes(asked).map(|()| said),
             "begin" => self.begin(&asked.next::<String>()?, asked.next()?).map(|()| said),
-            "end" => self.end(&asked.next::<String>()?).map(|()| said),
+            "question" => {
+                self.begin(&asked.next::<String>()?, asked.next()?)?;
+                self.purpose = Purpose::Question;
+                Ok(said)
+            }
+            "end" => self.end(&asked.next::<String>()?),
+            "ask" => self.ask(asked),
+            "publish" | "hint" | "recheck" => self.tell(word, asked).map(|()| said),
+            "told" => Ok(self.told.drain(..).fold(said, |said, (key, kind, event)| {
+                said.text(key).text(kind).text(event.topic).text(event.data)
+            })),
             "next-timer" => {
                 self.expect_no_call()?;
                 let call = self.world.next_timer(asked.next()?)?;
@@ -128,6 +147,9 @@ impl Session {
             bail!("the key of an object has at most {KEY_BYTES_MAX} bytes, and no zero byte");
         }
         self.call = Some(self.world.begin(key)?);
+        if self.manifest().is_some_and(|manifest| manifest.read_only.contains(&method)) {
+            self.purpose = Purpose::Question;
+        }
         (self.key, self.method) = (key.to_owned(), method);
         Ok(())
     }
@@ -145,22 +167,82 @@ impl Session {
         said
     }
 
-    fn end(&mut self, how: &str) -> anyhow::Result<()> {
+    fn end(&mut self, how: &str) -> anyhow::Result<Said> {
         let call = self.call.take().context("no call is under way")?;
+        let purpose = std::mem::take(&mut self.purpose);
+        self.call = self.asking.take();
         let run = match how {
             "done" => Run::Done,
             "refused" => Run::Refused,
             "failed" => Run::Failed,
             // The test hears of it, and finds all as it was.
-            "raised" => return Ok(()),
+            "raised" => return Ok(Said::ok()),
             other => bail!("no call ends as {other:?}"),
         };
-        let method = &self.method;
+        let (method, writes) = (&self.method, run == Run::Done && !call.transaction.is_empty());
         let is_read_only = self.manifest().is_some_and(|manifest| manifest.read_only.contains(method));
-        if run == Run::Done && is_read_only && !call.transaction.is_empty() {
-            bail!("{method:?} writes, and shardloom.toml names it in read_only");
+        match purpose {
+            Purpose::Call => self.keep(call, run)?,
+            _ if !writes => {}
+            Purpose::ObjectsQuestion => return Ok(Said::new("failed").text("the question writes")),
+            Purpose::Question if is_read_only => {
+                bail!("{method:?} writes, and shardloom.toml names it in read_only")
+            }
+            Purpose::Question => bail!("{method:?} writes, and was asked as a question"),
         }
-        Ok(self.world.end(call, run, &self.name)?)
+        Ok(Said::ok())
+    }
+
+    fn keep(&mut self, call: Call, run: Run) -> anyhow::Result<()> {
+        let key = call.key.clone();
+        for entry in self.world.end(call, run, &self.name)? {
+            match entry {
+                Entry::Event(event) => self.told.push((key.clone(), "event", event)),
+                Entry::Recheck(topic) => {
+                    self.told.push((key.clone(), "recheck", Event { topic, data: String::new() }));
+                }
+                Entry::Closed(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a question within the call, and says who asks; nothing if the test is to answer.
+    fn ask(&mut self, mut asked: Asked<'_>) -> anyhow::Result<Said> {
+        let from = self.call.as_ref().context("a call asks, and none is under way")?.key.clone();
+        let (to, key) = (asked.maybe::<String>()?, asked.next::<String>()?);
+        self.purpose.allows("ask")?;
+        questions::check(&key, &asked.next::<String>()?, &asked.bytes()?)?;
+        let own = self.name.clone();
+        if let Some(to) = to.filter(|to| *to != own) {
+            let is_granted =
+                |manifest: &Manifest| manifest.grants.iter().any(|grant| grant.allows_questions(&to));
+            if !self.manifest().is_none_or(is_granted) {
+                let words =
+                    format!("{own} may ask {to:?} nothing: add \"ask:{to}\" to grants in shardloom.toml");
+                return Err(Refused::NotGranted(words).into());
+            }
+            return Ok(Said::ok());
+        }
+        self.asking = self.call.replace(self.world.begin(&key)?);
+        self.purpose = Purpose::ObjectsQuestion;
+        Ok(Said::ok().maybe(questions::sender(&Question::Object(ObjectName { workload: own, key: from }))))
+    }
+
+    fn tell(&mut self, word: &str, mut asked: Asked<'_>) -> anyhow::Result<()> {
+        let Call { key, transaction, .. } =
+            self.call.as_mut().context("followers are told by a call, and none is under way")?;
+        self.purpose.allows(word)?;
+        let event = Event { topic: asked.next()?, data: asked.maybe()?.unwrap_or_default() };
+        match word {
+            "publish" => transaction.publish(key, Entry::Event(event))?,
+            "recheck" => transaction.publish(key, Entry::Recheck(event.topic))?,
+            _ => {
+                check_hint(&event)?;
+                self.told.push((key.clone(), "hint", event));
+            }
+        }
+        Ok(())
     }
 
     fn send(&mut self, mut asked: Asked<'_>) -> anyhow::Result<()> {
@@ -310,6 +392,35 @@ mod tests {
                 ("messages", "ok shop bob take 1 ada billing ada note 2 ada shop bob take 3 ada"),
                 ("try-messages-again", "ok"),
                 ("next-message", "ok bob take 1 message shop ada"),
+            ],
+        );
+    }
+
+    #[test]
+    fn a_question_runs_within_its_call_and_followers_hear_of_calls_that_are_done() {
+        check(
+            |manifest| manifest.grants = ["ask:stock".parse().unwrap()].into(),
+            &[
+                ("begin ada add", "ok"),
+                ("set - n 1", "ok"),
+                ("publish added 1", "ok"),
+                ("hint soon 1", "ok"),
+                ("ask stock k get x", "ok"),
+                (
+                    "ask bank k get x",
+                    r#"refused shop may ask "bank" nothing: add "ask:bank" to grants in shardloom.toml"#,
+                ),
+                ("ask - ada get x", "ok question shop ada"),
+                ("get - n", "ok -"),
+                ("publish added 2", "refused this call is a question, and a question may not publish"),
+                ("set - n 2", "ok"),
+                ("end done", "failed the question writes"),
+                ("end done", "ok"),
+                ("begin ada add", "ok"),
+                ("publish added 3", "ok"),
+                ("end refused", "ok"),
+                ("told", "ok ada hint soon 1 ada event added 1"),
+                ("get - n", "ok 1"),
             ],
         );
     }

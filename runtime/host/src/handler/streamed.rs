@@ -71,7 +71,7 @@ impl HandlerInstance {
         self.dead = true;
         let guest = self.store.data_mut();
         guest.bounds.forget_hit();
-        guest.open(&request.key, Transaction::new(state, self.write_bounds));
+        guest.open(&request, Transaction::new(state, self.write_bounds));
         let stage = guest.stage.clone();
         let clock = guest.run_time.start(Some(deadline));
         let Streams { body, parts, idle_max } = streams;

@@ -60,6 +60,7 @@ pub(crate) fn request(key: &str, method: &str, body: &str) -> Request {
         headers: Vec::new(),
         body: body.as_bytes().to_vec(),
         trailers: Vec::new(),
+        purpose: Default::default(),
         http: None,
     }
 }
@@ -128,6 +129,7 @@ impl Fixture {
             outgoing: self.outgoing.clone(),
             clock: self.clock.clone(),
             recipients: self.recipients.clone(),
+            others: None,
             spans: self.spans.clone(),
         }
     }

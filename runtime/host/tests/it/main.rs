@@ -28,6 +28,7 @@ mod inventory;
 mod isolation;
 mod kv;
 mod kv_wasi;
+mod live;
 mod log;
 mod needs_clock;
 mod newer_wasm;

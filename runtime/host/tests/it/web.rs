@@ -13,6 +13,7 @@ pub(crate) fn web(method: &str, path_and_query: &str, body: &str) -> Request {
         headers: Vec::new(),
         body: body.as_bytes().to_vec(),
         trailers: Vec::new(),
+        purpose: Default::default(),
         http: Some(HttpTarget {
             tls: false,
             authority: "shop.example:7080".to_owned(),

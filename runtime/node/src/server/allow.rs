@@ -53,7 +53,7 @@ pub enum Way {
     Preflight,
     /// A timer is due, or a message that has arrived: whoever left it was asked then. Messages of clients are asked about once more.
     Stored,
-    /// Another workload's messages arrive: its grants were asked when it sent them.
+    /// Another workload's messages arrive, or its question: its grants were asked when it sent them.
     Delivered,
     /// Somebody changes rows, timers or messages by hand: the operation has asked for a role.
     ByHand,

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use shardloom_objects::feed::is_of_feed;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, ReadShard, ShardPart, TransferRefusal};
 use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader, StateRow};
 use shardloom_sharding::ids::{NodeId, ShardId};
@@ -74,7 +75,8 @@ pub async fn read_here(server: &NodeServer, ask: ReadShard) -> Result<ShardPart,
         bytes.put(reading.encoder.end());
         return Ok(ShardPart { bytes: bytes.freeze(), last: true });
     };
-    let of_guests: Vec<StateRow> = rows.into_iter().filter(|row| !is_own(row)).collect();
+    let is_kept = |row: &StateRow| !is_own(row) && !row.split_key().is_ok_and(|(_, key)| is_of_feed(&key));
+    let of_guests: Vec<StateRow> = rows.into_iter().filter(is_kept).collect();
     bytes.put(reading.encoder.rows(&of_guests).map_err(|error| failed(&error))?);
     reading.next = (ask.part + 1, after);
     reading.heard = Instant::now();

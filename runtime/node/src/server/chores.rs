@@ -1,6 +1,6 @@
 //! What a node's server does unasked: keep up with the view, have the deployed components ready, sample loads, run the weigher,
 //! give up backups that nobody reads on, remove what is left of deleted state, and components that nothing names; tell the time, have
-//! timers fire, messages leave and tokens end, fetch the keys of secrets, and tell how often bounded keys are called.
+//! timers fire, messages leave and tokens end, fetch the keys of secrets, tell how often bounded keys are called, and serve followers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use super::loads::SAMPLE_INTERVAL;
 use super::node_server::NodeServer;
 use super::wanted_components::{Wanted, wanted};
 use super::{
-    admission, backup, deletion, messages, secret_changes, timers, token_ends, unnamed_components, weigh,
+    admission, backup, deletion, live, messages, secret_changes, timers, token_ends, unnamed_components,
+    weigh,
 };
 
 /// The first pause before a component that could not be had is tried again; it doubles with each time in vain.
@@ -50,7 +51,8 @@ pub async fn run(server: Arc<NodeServer>) {
             admission::tell(&server.admission, &*server.fabric),
             timers::clock::follow(&server),
             timers::firing::run(&server),
-            messages::post::run(&server)
+            messages::post::run(&server),
+            live::run(&server)
         )
     };
     let _ = server.closing().run_until_cancelled(Box::pin(chores)).await;

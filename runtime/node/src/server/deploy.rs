@@ -11,10 +11,10 @@ use shardloom_control::{
 };
 use shardloom_host as host;
 use shardloom_host::{
-    Admitted, World, erases_objects, has_calendar, has_values_expire, missing, outgoing_http, sends_messages,
-    sets_timers,
+    Admitted, World, asks, erases_objects, has_calendar, has_values_expire, missing, outgoing_http,
+    publishes, sends_messages, sets_timers,
 };
-use shardloom_objects::rows::ERASED_SINCE;
+use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::admission::HostName;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
@@ -325,6 +325,11 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
         let is_reached = build_survey::reaches(server, Level(ERASED_SINCE)).await;
         is_reached.map_err(|words| Problem::new(Code::Refused, format!("{name} erases objects: {words}")))?;
     }
+    if asks(&imports) || publishes(&imports) {
+        let is_reached = build_survey::reaches(server, Level(LIVE_SINCE)).await;
+        is_reached
+            .map_err(|words| Problem::new(Code::Refused, format!("{name} asks or publishes: {words}")))?;
+    }
     if sends_messages(&imports) || has_values_expire(&imports) {
         let is_reached = build_survey::reaches(server, MESSAGES_SINCE).await;
         let words = |words| format!("{name} sends messages, or has values expire: {words}");
@@ -340,6 +345,10 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
         return bad(format!(
             "{name} imports nothing that it could send messages by: it needs no grant {grant}"
         ));
+    }
+    let of_others = spec.grants.iter().find(|grant| matches!(grant, Grant::Ask { .. }));
+    if let Some(grant) = of_others.filter(|_| !asks(&imports)) {
+        return bad(format!("{name} imports nothing that it could ask by: it needs no grant {grant}"));
     }
     let mut notes = Vec::new();
     if let [import, others @ ..] = &missing(world, &imports)[..] {

@@ -239,6 +239,7 @@ impl Guests {
                     outgoing: None,
                     clock: Clock::default(),
                     recipients: Recipients::default(),
+                    others: None,
                     spans: SpanSink::default(),
                 };
                 HandlerInstance::instantiate(&handler, &limits, setting)

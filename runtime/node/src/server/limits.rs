@@ -33,6 +33,8 @@ pub struct Limits {
     pub component_bytes_max: u64,
     /// Open HTTP connections. Each costs buffers and a descriptor.
     pub connections_max: u64,
+    /// Clients that follow feeds, or have sockets open. Each costs a descriptor and some tens of kilobytes.
+    pub followers_max: u64,
     /// Calls that wait for one shard, or for one object where each key is one. Beyond it a caller is better off hearing `overloaded` at once.
     pub shard_queue_calls_max: u64,
     /// Calls that the node has taken and not answered. Bounds memory: each may hold a whole body.
@@ -71,6 +73,7 @@ impl Default for Limits {
             header_bytes_max: 32 * KIB,
             component_bytes_max: 64 * MIB,
             connections_max: 4096,
+            followers_max: 10_000,
             shard_queue_calls_max: 1024,
             calls_in_flight_max: 16_384,
             calls_in_flight_bytes_max: 512 * MIB,
@@ -94,6 +97,7 @@ impl Limits {
         within("limits.header_bytes_max", self.header_bytes_max, 4 * KIB, MIB)?;
         within("limits.component_bytes_max", self.component_bytes_max, 1, 1024 * MIB)?;
         within("limits.connections_max", self.connections_max, 1, 1_000_000)?;
+        within("limits.followers_max", self.followers_max, 0, 1_000_000)?;
         within("limits.shard_queue_calls_max", self.shard_queue_calls_max, 1, 1_000_000)?;
         within("limits.calls_in_flight_max", self.calls_in_flight_max, 1, 10_000_000)?;
         within("limits.calls_in_flight_bytes_max", self.calls_in_flight_bytes_max, MIB, u64::MAX)?;

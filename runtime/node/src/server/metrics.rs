@@ -58,6 +58,8 @@ pub struct Metrics {
     channels_held: Family<WaitLabels, Gauge>,
     /// Open HTTP connections.
     pub connections: Gauge,
+    /// Clients that follow feeds, or have sockets open.
+    pub followers: Gauge,
     /// Bytes free under the data directory.
     pub disk_free_bytes: Gauge,
     /// 1 while the disk counts as full.
@@ -125,6 +127,7 @@ impl Metrics {
             timers: Histogram::new(TIMER_BUCKETS_S),
             channels_held: Family::default(),
             connections: Gauge::default(),
+            followers: Gauge::default(),
             disk_free_bytes: Gauge::default(),
             disk_full: Gauge::default(),
             elections: Histogram::new(CHANGE_BUCKETS_S),
@@ -148,6 +151,7 @@ impl Metrics {
         let held = "Channels of messages on which nothing arrives";
         registry.register("message_channels_held", held, metrics.channels_held.clone());
         registry.register("connections", "Open HTTP connections", metrics.connections.clone());
+        registry.register("followers", "Open feeds and sockets", metrics.followers.clone());
         registry.register(
             "disk_free_bytes",
             "Bytes free under the data directory",

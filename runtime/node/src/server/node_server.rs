@@ -19,6 +19,7 @@ use super::clocks::Clocks;
 use super::config::HttpConfig;
 use super::endings::Endings;
 use super::fabric::Fabric;
+use super::followed::Followed;
 use super::guests::Guests;
 use super::limits::{Limits, Timings};
 use super::looks::Looks;
@@ -48,6 +49,8 @@ pub struct NodeServer {
     pub guests: Arc<Guests>,
     /// The way of a call.
     pub router: CallRouter,
+    /// What its clients follow.
+    pub followed: Followed,
     /// How clients are met; set before any is.
     pub http: OnceLock<HttpConfig>,
     /// Who asks whether the node is ready.
@@ -100,6 +103,7 @@ impl NodeServer {
             fabric,
             guests,
             router,
+            followed: Followed::new(limits.followers_max),
             http: OnceLock::new(),
             askers: Askers::default(),
             admin: AdminAddress::default(),
@@ -174,6 +178,11 @@ impl NodeServer {
     /// How long a deploy or an upload may take, compilations on all nodes included.
     pub(super) fn deploy_deadline(&self) -> Duration {
         Duration::from_millis(self.timings.deploy_confirm_ms)
+    }
+
+    /// Ends when [`NodeServer::begin_shutdown`] is called.
+    pub(super) fn leaving(&self) -> &CancellationToken {
+        &self.endings.leave
     }
 
     /// Ends when [`NodeServer::finish`] is called.

@@ -20,7 +20,7 @@ use shardloom_protocol::objects::{ObjectRows, ObjectsAsk, ObjectsFound, RowChang
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::ids::{NodeId, ShardId};
 use tokio::time::Instant;
 
 use super::allow::{AllowedAct, Identity};
@@ -40,7 +40,7 @@ use super::{build_survey, guests};
 use shardloom_objects::object::{self, ObjectState};
 
 /// Objects of one page: few enough for one message.
-const OBJECTS_MAX: usize = 1_000;
+pub const OBJECTS_MAX: usize = 1_000;
 /// Objects of a page for which no number was given.
 const OBJECTS_DEFAULT: usize = 100;
 /// Rows of one page.
@@ -58,19 +58,24 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// There is no such workload, or it keeps no objects.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Objects, Problem> {
     of_objects(server, name)?;
-    let view = server.fabric.view();
     let limit = query.limit.unwrap_or(OBJECTS_DEFAULT).clamp(1, OBJECTS_MAX);
     let ask = ObjectsAsk { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
-    let told = join_all(view.live_nodes().map(|node| find(server, node, &ask))).await;
+    let (objects, unknown) = page(server, &ask).await;
+    let next = objects.last().filter(|_| objects.len() == limit).cloned();
+    Ok(Objects { objects, next, unknown_shards: unknown.len() })
+}
+
+/// The first objects over all shards, and the shards of which nobody could tell.
+pub async fn page(server: &NodeServer, ask: &ObjectsAsk) -> (Vec<String>, BTreeSet<ShardId>) {
+    let view = server.fabric.view();
+    let told = join_all(view.live_nodes().map(|node| find(server, node, ask))).await;
     let (mut objects, mut told_of) = (BTreeSet::new(), BTreeSet::new());
     for found in told.into_iter().flatten() {
         objects.extend(found.objects);
         told_of.extend(found.shards);
     }
-    let unknown_shards = view.map.shards().filter(|shard| !told_of.contains(shard)).count();
-    let objects: Vec<String> = objects.into_iter().take(limit).collect();
-    let next = objects.last().filter(|_| objects.len() == limit).cloned();
-    Ok(Objects { objects, next, unknown_shards })
+    let unknown = view.map.shards().filter(|shard| !told_of.contains(shard)).collect();
+    (objects.into_iter().take(ask.limit).collect(), unknown)
 }
 
 async fn find(server: &NodeServer, node: NodeId, ask: &ObjectsAsk) -> Option<ObjectsFound> {
@@ -293,7 +298,10 @@ fn checked(workload: &Workload, mend: &Mend) -> Result<RowChanges, Problem> {
 }
 
 /// The workload of that name, if each of its keys keeps a state of its own.
-fn of_objects(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
+///
+/// # Errors
+/// There is none, or it keeps its state by shard.
+pub fn of_objects(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
     let view = server.fabric.view();
     let unknown = || Problem::new(Code::UnknownWorkload, format!("there is no workload {name:?}"));
     let workload = view.workloads.get(name).ok_or_else(unknown)?;

@@ -20,8 +20,8 @@ use super::node_server::NodeServer;
 use super::serving;
 use super::weigh;
 use super::{
-    backup, deletion, erase, fullness, messages, objects, restore, restoring, sample_keys, state_of_names,
-    timers,
+    backup, deletion, erase, fullness, live, messages, objects, restore, restoring, sample_keys,
+    state_of_names, timers,
 };
 use shardloom_api::calendar::now_unix_ms;
 
@@ -146,6 +146,7 @@ impl NodeServer {
             PeerRequest::Erase(call) => PeerReply::Call(
                 Box::pin(self.router.answer_peer(call, (Errand::Erase, Identity::Node(from)), None)).await,
             ),
+            PeerRequest::Live(request) => Box::pin(live::peers::serve(self, from, *request)).await,
             PeerRequest::Fullest => PeerReply::Fullest(fullness::own(self)),
             PeerRequest::Relay(_) => PeerReply::Refused("a relay's reply is its owner's own".into()),
             PeerRequest::Timer(timer) => {

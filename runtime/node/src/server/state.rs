@@ -156,7 +156,7 @@ impl From<StateError> for NotWritten {
 pub struct WorkloadState {
     rows: Arc<dyn ShardState>,
     namespace: Arc<str>,
-    /// Bytes of kept replies, once they are counted: they are the host's, and no part of the quota.
+    /// Bytes of kept replies and events, once they are counted: they are the host's, and no part of the quota.
     replies_bytes: OnceLock<AtomicI64>,
 }
 
@@ -169,7 +169,7 @@ impl WorkloadState {
         WorkloadState { rows, namespace, replies_bytes: OnceLock::new() }
     }
 
-    /// Whether [`StateView::bytes`] leaves kept replies out.
+    /// Whether [`StateView::bytes`] leaves kept replies and events out.
     pub fn has_counted_replies(&self) -> bool {
         self.replies_bytes.get().is_some()
     }
@@ -179,21 +179,27 @@ impl WorkloadState {
     /// # Errors
     /// The state cannot be read.
     pub async fn count_replies(&self) -> Result<(), StateError> {
-        let (mut bytes, mut start) = (0, Bytes::from_static(&[replies::KINDS.start]));
-        while !self.has_counted_replies() {
-            let page =
-                self.scan_keys(&start, Some(&[replies::KINDS.end]), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?;
-            bytes += page.iter().map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
-            match page.last() {
-                Some((last, _)) => start = rows::after(last),
-                None => drop(self.replies_bytes.set(AtomicI64::new(bytes))),
-            }
-            tokio::task::yield_now().await;
+        if self.has_counted_replies() {
+            return Ok(());
         }
+        let mut bytes = 0;
+        let kinds =
+            [(&[replies::KINDS.start][..], &[replies::KINDS.end][..]), (&rows::EVENTS, &rows::WATCHED)];
+        for (start, end) in kinds {
+            let mut start = Bytes::copy_from_slice(start);
+            while let page @ [.., (last, _)] =
+                &self.scan_keys(&start, Some(end), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?[..]
+            {
+                bytes += page.iter().map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
+                start = rows::after(last);
+                tokio::task::yield_now().await;
+            }
+        }
+        let _ = self.replies_bytes.set(AtomicI64::new(bytes));
         Ok(())
     }
 
-    /// By how many bytes these changes of kept replies, each of another row, raise that count.
+    /// By how many bytes these changes of kept replies and events, each of another row, raise that count.
     ///
     /// # Errors
     /// The state cannot be read.

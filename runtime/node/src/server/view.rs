@@ -106,6 +106,20 @@ pub struct View {
     pub silent_since: BTreeMap<NodeId, Time>,
 }
 
+/// What an answer that lets somebody follow a workload rests on, beside its state.
+#[derive(Debug)]
+pub struct Standing {
+    activation: Option<u64>,
+    access: Arc<AccessTokens>,
+}
+
+impl PartialEq for Standing {
+    fn eq(&self, other: &Standing) -> bool {
+        self.activation == other.activation
+            && (Arc::ptr_eq(&self.access, &other.access) || self.access == other.access)
+    }
+}
+
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
@@ -261,6 +275,12 @@ impl Workload {
 }
 
 impl View {
+    /// That of a workload's followers.
+    pub fn standing(&self, workload: &str) -> Standing {
+        let activation = self.workloads.get(workload).map(|found| found.activation);
+        Standing { activation, access: Arc::clone(&self.access) }
+    }
+
     /// Since which restore the messages of a workload are named: 0 if it has had none.
     pub fn origin_of(&self, workload: &str) -> u64 {
         let Some((number, backup)) = self.restores.last_of(workload) else { return 0 };

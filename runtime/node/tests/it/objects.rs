@@ -329,7 +329,7 @@ async fn kept_replies_take_nothing_of_the_quota_at_this_owner_or_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_waits_for_a_call_that_began_before_any_method_was_read_only() {
+async fn a_read_sees_nothing_of_a_call_that_began_before_any_method_was_read_only() {
     let world = World::start(1).await;
     let client = world.client(0);
     deploy(&client, "w", "scripted", "object").await;
@@ -339,10 +339,8 @@ async fn a_read_waits_for_a_call_that_began_before_any_method_was_read_only() {
         until("the call is about to write", || state.is_delaying()).await;
         let reading = json!({ "state_scope": "object", "read_only": ["get"] });
         assert_eq!(put(&client, "w", "scripted", reading).await.status, 200);
-        let (read, ()) = tokio::join!(client.call("w", key, "get", b"get a"), async {
-            until("the read waits", || world.server(0).metrics.queue_depth.get() == 1).await;
-            let _ = go_on.send(());
-        });
-        assert_eq!(read.text(), "1\n");
+        assert_ne!(client.call("w", key, "get", b"get a").await.text(), "1\n");
+        let _ = go_on.send(());
     });
+    assert_eq!(client.call("w", key, "get", b"get a").await.text(), "1\n");
 }

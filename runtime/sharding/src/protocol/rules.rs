@@ -112,11 +112,35 @@ pub enum Rule {
     PartsBeforeValue,
     /// 38: parts that no value names are found by a row that says so.
     PartsAreFound,
+    /// 39: no batch of an object is logged while a question of it runs.
+    WholeCalls,
+    /// 39: an answer leaves when all that it could see is committed.
+    AnswerOfCommitted,
+    /// 39: a question waits for no call, nor for a place that calls fill.
+    AsksWaitForNoCall,
+    /// 40: a follower's place is read before another batch can follow its question.
+    PlaceWithState,
+    /// 40: the events of a call become rows while no question of its object runs.
+    KeptOnceFollowed,
+    /// 40: events behind a recheck wait for its answer.
+    RecheckHoldsBack,
+    /// 41: an event is told when it is committed.
+    EventLeavesCommitted,
+    /// 41: the owner begins at the place that the node names.
+    EventsFromPlace,
+    /// 41: an id has a word that is drawn by chance.
+    EventIdByChance,
+    /// 42: a hint waits until all that its call could see is committed.
+    HintOfCommitted,
+    /// 43: the message of a socket's end is written with the removal of its row.
+    EndWithItsRow,
+    /// 43: the owner asks the node of a socket, and relies on no notice.
+    NodeIsAsked,
 }
 
 impl Rule {
     /// All of them.
-    pub const ALL: [Rule; 52] = [
+    pub const ALL: [Rule; 64] = [
         Rule::BuildOnCommitted,
         Rule::CommitPendingOnly,
         Rule::CommitInItsTerm,
@@ -169,6 +193,18 @@ impl Rule {
         Rule::MemoryOfCommitted,
         Rule::PartsBeforeValue,
         Rule::PartsAreFound,
+        Rule::WholeCalls,
+        Rule::AnswerOfCommitted,
+        Rule::AsksWaitForNoCall,
+        Rule::PlaceWithState,
+        Rule::KeptOnceFollowed,
+        Rule::RecheckHoldsBack,
+        Rule::EventLeavesCommitted,
+        Rule::EventsFromPlace,
+        Rule::EventIdByChance,
+        Rule::HintOfCommitted,
+        Rule::EndWithItsRow,
+        Rule::NodeIsAsked,
     ];
 }
 

@@ -4,7 +4,7 @@ use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::{Mix, Violation, run, run_mix};
 use shardloom_simulation::model::{Shape, search, search_after, shapes, walk};
 use shardloom_simulation::rules::Without;
-use shardloom_simulation::{expiry, messages, objects, parts, tasks, timers};
+use shardloom_simulation::{expiry, feeds, messages, objects, parts, questions, sockets, tasks, timers};
 
 /// Where the violation is found.
 enum Catch {
@@ -30,9 +30,18 @@ enum Catch {
     Parts,
     /// By what objects share.
     Objects,
+    /// By objects that ask each other.
+    Questions,
+    /// By the followers of an object.
+    Feeds,
+    /// By the ends of its sockets.
+    Sockets,
 }
 
-use Catch::{After, Cluster, Expiry, Messages, Objects, Parts, Search, Seeds, Tasks, Timers, Walk};
+use Catch::{
+    After, Cluster, Expiry, Feeds, Messages, Objects, Parts, Questions, Search, Seeds, Sockets, Tasks,
+    Timers, Walk,
+};
 
 const TABLE: &[(Rule, Catch)] = &[
     (Rule::BuildOnCommitted, Search("two replicas")),
@@ -152,6 +161,18 @@ const TABLE: &[(Rule, Catch)] = &[
     (Rule::MessageArrivesOnce, Messages),
     (Rule::MessageConfirmedCommitted, Messages),
     (Rule::MessagesInOrder, Messages),
+    (Rule::WholeCalls, Questions),
+    (Rule::AnswerOfCommitted, Questions),
+    (Rule::AsksWaitForNoCall, Questions),
+    (Rule::PlaceWithState, Feeds),
+    (Rule::KeptOnceFollowed, Feeds),
+    (Rule::RecheckHoldsBack, Feeds),
+    (Rule::EventLeavesCommitted, Feeds),
+    (Rule::EventsFromPlace, Feeds),
+    (Rule::EventIdByChance, Feeds),
+    (Rule::HintOfCommitted, Feeds),
+    (Rule::EndWithItsRow, Sockets),
+    (Rule::NodeIsAsked, Sockets),
 ];
 
 /// More states and walks than any of the table needs.
@@ -203,6 +224,9 @@ fn every_rule_that_is_left_out_is_missed() {
             Expiry => first_seed(*rule, |seed| expiry::run(without, seed)),
             Parts => first_seed(*rule, |seed| parts::run(without, seed)),
             Objects => first_seed(*rule, |seed| objects::run(without, seed)),
+            Questions => first_seed(*rule, |seed| questions::run(without, seed)),
+            Feeds => first_seed(*rule, |seed| feeds::run(without, seed)),
+            Sockets => first_seed(*rule, |seed| sockets::run(without, seed)),
             Messages => first_seed(*rule, |seed| messages::run(without, seed)),
         };
         match found {

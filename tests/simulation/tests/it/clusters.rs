@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use shardloom_simulation::cluster::{Mix, run, run_mix};
 use shardloom_simulation::rules::Without;
-use shardloom_simulation::{expiry, messages, objects, parts, tasks, timers};
+use shardloom_simulation::{expiry, feeds, messages, objects, parts, questions, sockets, tasks, timers};
 
 /// How long seeds are run in an ordinary test run, unless all of [`SEEDS_MAX`] are done before.
 const BUDGET: Duration = Duration::from_secs(20);
@@ -97,6 +97,30 @@ fn messages_are_carried_out_once_and_in_order() {
 fn a_value_that_has_expired_does_not_come_back() {
     for seed in 1..=SEEDS {
         let outcome = expiry::run(Without(None), seed);
+        assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
+    }
+}
+
+#[test]
+fn answers_show_whole_committed_calls_and_questions_block_nobody() {
+    for seed in 1..=SEEDS {
+        let outcome = questions::run(Without(None), seed);
+        assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
+    }
+}
+
+#[test]
+fn followers_get_each_committed_event_once_and_in_the_end_the_newest() {
+    for seed in 1..=SEEDS {
+        let outcome = feeds::run(Without(None), seed);
+        assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
+    }
+}
+
+#[test]
+fn the_end_of_each_socket_is_told_once() {
+    for seed in 1..=SEEDS {
+        let outcome = sockets::run(Without(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }

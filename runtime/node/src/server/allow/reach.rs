@@ -96,7 +96,7 @@ impl Allowed<Act> {
 /// What of a deploy others notice than these workloads, by its flags.
 fn beyond(limits: &TokenLimits, (spec, labels): Deployed<'_>) -> BTreeSet<String> {
     let others = spec.grants.iter().filter(|grant| match grant {
-        Grant::Call { workload } => !limits.has(workload),
+        Grant::Call { workload } | Grant::Ask { workload } => !limits.has(workload),
         Grant::Http { .. } => false,
     });
     let grants = others.map(|grant| format!("--grant {grant}"));

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use shardloom_protocol::call::Executed;
+use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::tasks::TaskName;
 use shardloom_threads::stages;
@@ -11,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::attempt::Attempt;
+use super::errand::Errand;
 use super::outcome::{Answer, Outcome, Place};
 use super::slots::{QueueFull, Slots};
 use super::task::Job;
@@ -50,16 +52,21 @@ pub async fn dispatch(
         exchange: taken.exchange.clone(),
         room: taken.room.clone(),
     }));
-    let (object, name) = match slots.objects().used_by(workload, taken) {
-        Some((object, name)) => (Some(object), name),
-        None if taken.errand.arrives() => (None, TaskName::arrivals(&workload.name)),
-        None => (None, TaskName::workload(&workload.name)),
+    let (reading, name) = match workload.spec.state_scope {
+        _ if taken.errand.arrives() => (None, TaskName::arrivals(&workload.name)),
+        _ if is_question(workload, taken) => {
+            let (reading, name) = slots.objects().ask(workload, shard, &taken.request.key);
+            (Some(reading), name)
+        }
+        StateScope::Object => (None, TaskName::object(&workload.name, &taken.request.key)),
+        StateScope::Shard => (None, TaskName::workload(&workload.name)),
     };
     let job = Job {
         permit,
         id: taken.id,
         arrives: taken.errand.arrives(),
-        object,
+        reading,
+        request: OnceLock::new(),
         attempt,
         workload: Arc::clone(workload),
         deadline: taken.deadline.into_std(),
@@ -90,6 +97,15 @@ pub async fn dispatch(
         Ok(Err(_)) if ticket.cross_out() => Step::AgainLater,
         Ok(Err(_)) => Step::Done(Err(Problem::new(Code::OwnerLost, "the node is ending").at(epoch))),
         Err(_) => Step::Done(Err(too_late(Executed::Unknown).at(epoch))),
+    }
+}
+
+/// Whether a call may write nothing: by how it was made, or by its deploy.
+fn is_question(workload: &Workload, taken: &Taken) -> bool {
+    match taken.errand {
+        Errand::Question(_) => true,
+        Errand::Call => !workload.streams() && workload.spec.read_only.contains(&taken.request.method),
+        _ => false,
     }
 }
 

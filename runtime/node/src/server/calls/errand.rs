@@ -6,6 +6,7 @@ use shardloom_api::place::CallCause;
 use shardloom_control::Level;
 use shardloom_objects::timers::{MESSAGES, is_hosts};
 use shardloom_protocol::call::{Call, GuestRequest};
+use shardloom_protocol::live::{LiveRequest, Question, SocketEnds, SocketTurn};
 use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageTurn};
 use shardloom_protocol::objects::{Mend, RowChanges};
 use shardloom_protocol::peer::PeerRequest;
@@ -34,6 +35,12 @@ pub enum Errand {
     Deliver(Arc<Delivery>),
     /// The request is kept as a message for its key, and the guest gets it later.
     Send,
+    /// The guest gets the request, and may write nothing. It waits for no call.
+    Question(Arc<Question>),
+    /// The guest gets the request, which is a message of a socket.
+    Socket(Arc<SocketTurn>),
+    /// Sockets of its key have ended.
+    SocketEnds(Arc<SocketEnds>),
 }
 
 impl Errand {
@@ -41,8 +48,11 @@ impl Errand {
     pub fn way(&self, request: &GuestRequest) -> Way {
         match self {
             Errand::Call if request.is_preflight() => Way::Preflight,
-            Errand::Call | Errand::Send => Way::Client,
+            Errand::Question(question) if **question == Question::Admin => Way::ByHand,
+            Errand::Question(_) if self.is_nodes_question() => Way::Delivered,
+            Errand::Call | Errand::Send | Errand::Question(_) | Errand::Socket(_) => Way::Client,
             Errand::Timer(turn) if turn.act == TimerAct::Fire => Way::Stored,
+            Errand::SocketEnds(_) => Way::Stored,
             Errand::Timer(_) | Errand::Message(_) | Errand::Mend(_) | Errand::Replace(_) | Errand::Erase => {
                 Way::ByHand
             }
@@ -53,12 +63,12 @@ impl Errand {
     /// What it comes of, as people are told; none for what only arrives, and for the host's own timers.
     pub fn cause(&self) -> Option<CallCause> {
         match self {
-            Errand::Call => Some(CallCause::Client),
+            Errand::Call | Errand::Question(_) | Errand::Socket(_) => Some(CallCause::Client),
             Errand::Mend(_) | Errand::Replace(_) | Errand::Erase => Some(CallCause::Change),
             Errand::Timer(turn) if turn.name == MESSAGES => Some(CallCause::Message),
             Errand::Timer(turn) => (!is_hosts(&turn.name)).then_some(CallCause::Timer),
             Errand::Message(_) => Some(CallCause::Message),
-            Errand::Deliver(_) | Errand::Send => None,
+            Errand::Deliver(_) | Errand::Send | Errand::SocketEnds(_) => None,
         }
     }
 
@@ -67,15 +77,21 @@ impl Errand {
         matches!(self, Errand::Deliver(_) | Errand::Send)
     }
 
+    /// Whether it is a question that a node asks: for a handler, or for an admin.
+    pub fn is_nodes_question(&self) -> bool {
+        matches!(self, Errand::Question(question) if matches!(**question, Question::Object(_) | Question::Admin))
+    }
+
     /// The request to the shard's owner.
     pub fn request(&self, call: Call, by: &Identity, formats: Level) -> PeerRequest {
+        let shown = |call| match by {
+            Identity::Client(shown) => ShownCall { call, shown: shown.clone() },
+            Identity::Vouched(_) | Identity::Node(_) => ShownCall { call, shown: Shown::Nothing },
+        };
+        let live = |request| PeerRequest::Live(Box::new(request));
         match self {
             Errand::Call | Errand::Send if formats >= OWNERS_DECIDE_SINCE => {
-                let shown = match by {
-                    Identity::Client(shown) => shown.clone(),
-                    Identity::Vouched(_) | Identity::Node(_) => Shown::Nothing,
-                };
-                let shown = Box::new(ShownCall { call, shown });
+                let shown = Box::new(shown(call));
                 if matches!(self, Errand::Send) {
                     PeerRequest::ShownSend(shown)
                 } else {
@@ -94,6 +110,9 @@ impl Errand {
                 PeerRequest::Deliver(Box::new(DeliveryCall { call, delivery: Delivery::clone(delivery) }))
             }
             Errand::Send => PeerRequest::Send(call),
+            Errand::Question(question) => live(LiveRequest::Question(shown(call), Question::clone(question))),
+            Errand::Socket(turn) => live(LiveRequest::Socket(shown(call), **turn)),
+            Errand::SocketEnds(ends) => live(LiveRequest::SocketEnds(call, SocketEnds::clone(ends))),
         }
     }
 }

@@ -68,9 +68,20 @@ pub async fn forward(
         Ok(bytes) => bytes,
         Err(error) => return Step::Done(Err(no_sending(&error.to_string()))),
     };
+    let (deadline, spare) =
+        (trip.taken.deadline, trip.taken.errand.is_nodes_question().then(|| bytes.clone()));
+    let sent = async {
+        match (detours.request(&**fabric, (owner.node, class), bytes, deadline).await, spare) {
+            // Calls that fill their class may be waiting for it (rule 39). They never fill that of large ones.
+            (Err(FabricError::Overloaded), Some(bytes)) => {
+                Box::pin(detours.request(&**fabric, (owner.node, Class::Bulk), bytes, deadline)).await
+            }
+            (reply, _) => reply,
+        }
+    };
     tokio::select! {
         biased;
-        reply = detours.request(&**fabric, (owner.node, class), bytes, trip.taken.deadline) => read(reply, owner, trip),
+        reply = sent => read(reply, owner, trip),
         () = lost(fabric, owner) => Step::AgainInDoubt,
     }
 }

@@ -25,6 +25,8 @@ pub struct Instances<I> {
 #[derive(Debug)]
 struct Kept<I> {
     turns: Arc<Semaphore>,
+    /// Those of questions: calls that have all the others may be waiting for one (rule 39).
+    questions: Arc<Semaphore>,
     /// The one that was used last is at the end.
     resting: VecDeque<Resting<I>>,
 }
@@ -72,15 +74,30 @@ impl<I> Instances<I> {
     /// # Cancel safety
     /// The place among those that wait is lost.
     pub async fn turn(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
+        self.turn_among(workload, |kept| &kept.turns).await
+    }
+
+    /// The same for a question.
+    ///
+    /// # Cancel safety
+    /// As [`Instances::turn`].
+    pub async fn turn_to_answer(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
+        self.turn_among(workload, |kept| &kept.questions).await
+    }
+
+    async fn turn_among(
+        &self,
+        workload: &str,
+        of: fn(&Kept<I>) -> &Arc<Semaphore>,
+    ) -> Option<OwnedSemaphorePermit> {
         let turns = {
             let mut workloads = self.workloads();
             match workloads.get(workload) {
-                Some(kept) => Arc::clone(&kept.turns),
+                Some(kept) => Arc::clone(of(kept)),
                 None => {
-                    let turns = Arc::new(Semaphore::new(self.busy_max));
-                    let kept = Kept { turns: Arc::clone(&turns), resting: VecDeque::new() };
-                    workloads.insert(workload.to_owned(), kept);
-                    turns
+                    let [turns, questions] = [(); 2].map(|()| Arc::new(Semaphore::new(self.busy_max)));
+                    let kept = Kept { turns, questions, resting: VecDeque::new() };
+                    Arc::clone(of(workloads.entry(workload.to_owned()).or_insert(kept)))
                 }
             }
         };
@@ -131,7 +148,7 @@ impl<I> Instances<I> {
             let old = kept.resting.partition_point(|resting| resting.since.elapsed() >= RESTS_MAX);
             gone.extend(kept.resting.drain(..if stays { old } else { kept.resting.len() }));
             // Whoever runs, or waits, has the turns in hand.
-            stays || Arc::strong_count(&kept.turns) > 1
+            stays || Arc::strong_count(&kept.turns) > 1 || Arc::strong_count(&kept.questions) > 1
         });
         gone.len()
     }

@@ -5,7 +5,7 @@
 //! task here, [`forward`] to the owner elsewhere, [`wait`] keeps it; [`exchange`] holds the bodies of one
 //! that streams them, [`passing`] takes them to the owner, in `chunks`, where [`passed_on`] answers, and [`elsewhere`] sends the caller there; [`slots`] holds the shard tasks, [`task`] is
 //! one of them, with [`ticket`], [`opened`] is the state that its calls run on, with [`shared_rows`], [`instances`] has guests for
-//! objects, [`reading`] lets calls run beside each other that write nothing, [`gate`] keeps its results until they may leave, [`commit_latency`] says how
+//! objects, [`reading`] lets questions run beside calls, [`others`] takes those of guests on their way, [`audience`] knows who follows, [`gate`] keeps its results until they may leave, [`commit_latency`] says how
 //! long that takes, [`earlier`] says what became of a call that may have been carried out before,
 //! [`errand`] says what is done in a call's turn, `introduced` what a component is told of its caller, [`agenda`] when timers are due, [`undelivered`] where
 //! messages wait, by [`places`], [`idempotency`] and [`object_key`] check the keys of a request,
@@ -15,6 +15,7 @@
 
 pub mod agenda;
 pub mod attempt;
+pub mod audience;
 mod chunks;
 pub mod commit_latency;
 pub mod deployed;
@@ -35,6 +36,7 @@ mod introduced;
 pub mod last_calls;
 pub mod object_key;
 pub mod opened;
+pub mod others;
 pub mod outcome;
 pub mod passed_on;
 pub mod passing;

@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use super::agenda::Agenda;
 use super::attempt::Attempt;
+use super::audience::Audience;
 use super::deployed::workload;
 use super::detours::Detours;
 use super::dispatch::dispatch;
@@ -29,6 +30,7 @@ use super::in_flight::InFlight;
 use super::instances::Instances;
 use super::object_key;
 use super::opened::Opened;
+use super::others::Asks;
 use super::outcome::{Answer, to_wire};
 use super::passing::{SINCE as PASSED_ON_SINCE, pass_on};
 use super::placing::{NoShard, shard_of};
@@ -76,6 +78,10 @@ pub struct CallRouter {
     pub time: Arc<ClusterTime>,
     /// Where messages wait to be delivered.
     pub undelivered: Arc<Undelivered>,
+    /// The questions of guests.
+    pub asks: Arc<Asks>,
+    /// Who follows the objects of this node.
+    pub audience: Arc<Audience>,
     /// Which owners are reached by way of other nodes.
     pub detours: Detours,
     /// Made with the first call, when the cluster's shard count is known.
@@ -126,6 +132,8 @@ impl CallRouter {
             agenda: Arc::new(Agenda::new(count(limits.busy_objects_max))),
             time: Arc::default(),
             undelivered: Arc::default(),
+            asks: Arc::default(),
+            audience: Arc::default(),
             bounds: Arc::default(),
             waiting: WaitingRoom::new(Arc::clone(&metrics), per_shard_max),
             slots: OnceLock::new(),
@@ -248,7 +256,7 @@ impl CallRouter {
                 Step::Again => {}
                 Step::AgainLater => self.wait(&view, shard, trip, AFTER_REFUSAL).await?,
                 Step::AgainInDoubt => {
-                    trip.attempt = Attempt::Repeated;
+                    trip.attempt = trip.taken.again();
                     self.wait(&view, shard, trip, AFTER_REFUSAL).await?;
                 }
             }
@@ -269,8 +277,11 @@ impl CallRouter {
         (errand, by): (Errand, Identity),
         exchange: Option<Arc<Exchange>>,
     ) -> CallReply {
-        let room = match self.in_flight.enter(call.request.body.len() as u64) {
-            Ok(room) => room,
+        // Calls that fill the node may be waiting for a handler's question (rule 39).
+        let room =
+            (!errand.is_nodes_question()).then(|| self.in_flight.enter(call.request.body.len() as u64));
+        let room = match room.transpose() {
+            Ok(room) => room.map(Arc::new),
             Err(problem) => return to_wire(Err(problem)),
         };
         let deadline = Instant::now() + Duration::from_millis(call.time_left_ms.into());
@@ -315,11 +326,10 @@ impl CallRouter {
         let large =
             workload.activation == call.activation && replies_are_large(&workload, call.shard, view.formats);
         let Call { id, workload: name, request, .. } = call;
-        let room = Some(Arc::new(room));
         let taken =
             Taken { id, workload: name, key_from: None, request, errand, by, exchange, room, deadline };
         // An attempt that was sent before this one may have come, or may yet come after it.
-        let attempt = Attempt::Repeated;
+        let attempt = taken.again();
         let step =
             dispatch(self.slots(&view), view.this_node, call.shard, permit, &workload, &taken, attempt).await;
         match step {
@@ -458,6 +468,9 @@ impl CallRouter {
                 streams: TaskTracker::new(),
                 commit_latency: Arc::default(),
                 instances: Instances::new(self.busy_objects_max),
+                objects: Default::default(),
+                asks: Arc::clone(&self.asks),
+                audience: Arc::clone(&self.audience),
                 agenda: Arc::clone(&self.agenda),
                 time: Arc::clone(&self.time),
                 undelivered: Arc::clone(&self.undelivered),

@@ -68,7 +68,6 @@ pub struct Slots {
     tasks: Arc<AtomicUsize>,
     tasks_max: usize,
     queue_max: usize,
-    objects: Objects,
 }
 
 /// The queue of the shard's task is full.
@@ -87,7 +86,6 @@ impl Slots {
             tasks: Arc::default(),
             tasks_max,
             queue_max,
-            objects: Objects::default(),
         }
     }
 
@@ -96,9 +94,9 @@ impl Slots {
         self.slots.get(shard.index())
     }
 
-    /// The objects that calls use.
+    /// The objects that are asked.
     pub fn objects(&self) -> &Objects {
-        &self.objects
+        &self.context.objects
     }
 
     /// What a workload keeps on a shard under an epoch, as its calls see it.

@@ -2,6 +2,7 @@
 //! each key has a state and an order of its own: then it is the task of one object, and borrows a guest for each
 //! call.
 
+mod calling;
 mod context;
 mod dividing;
 mod ending;
@@ -11,7 +12,9 @@ mod failing;
 mod job;
 mod mending;
 mod messages;
+mod question;
 mod sending;
+mod socket_ends;
 mod streamed;
 mod submitting;
 mod timer;
@@ -40,24 +43,24 @@ use super::instances::Seen;
 use super::introduced::introduced;
 use super::opened::{Opened, OpenedStates};
 use super::outcome::{self, Outcome};
-use super::reading::Leave;
 use super::records::Called;
 use super::ticket::Needs;
 use super::version_counts::{Counts, Tally};
 use crate::server::admission::count;
-use crate::server::allow::{OWNERS_DECIDE_SINCE, Run, allow};
+use crate::server::allow::{OWNERS_DECIDE_SINCE, Run, Way, allow};
 use crate::server::cluster_time::TIMERS_SINCE;
 use crate::server::loads::LoadCounter;
 use crate::server::problem::{Code, Problem};
-use crate::server::state::{NotWritten, ShardState};
+use crate::server::state::ShardState;
 use crate::server::view::{View, Workload};
 pub use context::TaskContext;
 use dividing::{remove, write};
-use expiring::expire;
+use expiring::expire_for_call;
 use failing::Trouble;
 pub use job::Job;
-use warm::{Ran, to_host};
-pub use warm::{Warm, holds_shard_max};
+pub use timer::http_target;
+use warm::to_host;
+pub use warm::{QUESTION_MAX, Warm, holds_shard_max};
 use writing::Changes;
 
 /// How long a call waits at most until this node has heard what time it is for timers: members that do not answer must not
@@ -70,6 +73,13 @@ struct Ended {
     wrote: Wrote,
     /// Up to where the log must be committed before the outcome may leave.
     upto: Position,
+}
+
+impl Ended {
+    /// A call that has written nothing.
+    fn nothing(outcome: Outcome, upto: Position) -> Ended {
+        Ended { outcome, wrote: Wrote::Nothing, upto }
+    }
 }
 
 /// Takes note that so many calls of a task are over.
@@ -161,25 +171,14 @@ impl ShardTask {
         left
     }
 
-    /// Waits until the object is free, and one more may be busy. Says how many calls before this one are over meanwhile.
-    async fn turn(&mut self, job: &Job) -> ((Option<Leave>, Option<OwnedSemaphorePermit>), usize) {
-        let (leave, over) = match &job.object {
-            Some(object) => {
-                let (leave, over) = self.gate.beside(pin!(object.begin())).await;
-                (Some(leave), over)
-            }
-            None => (None, 0),
-        };
-        let (turn, more) = self.place(job).await;
-        ((leave, turn), over + more)
-    }
-
-    async fn place(&mut self, job: &Job) -> (Option<OwnedSemaphorePermit>, usize) {
-        if job.workload.spec.state_scope == StateScope::Shard || job.arrives {
-            return (None, 0);
+    /// Waits until one more object may be busy. Says how many calls before this one are over meanwhile.
+    async fn turn(&mut self, job: &Job) -> (Option<OwnedSemaphorePermit>, usize) {
+        let (instances, name) = (&self.context.instances, &job.workload.name);
+        match job.workload.spec.state_scope {
+            _ if job.reading.is_some() => self.gate.beside(pin!(instances.turn_to_answer(name))).await,
+            StateScope::Object if !job.arrives => self.gate.beside(pin!(instances.turn(name))).await,
+            _ => (None, 0),
         }
-        let context = Arc::clone(&self.context);
-        self.gate.beside(pin!(context.instances.turn(&job.workload.name))).await
     }
 
     /// Waits for the component to be compiled, as after an upgrade, which may take a minute: the call has not begun until then, and
@@ -206,6 +205,7 @@ impl ShardTask {
 
     /// Runs a call whose ticket is used, and says how many are over then.
     async fn begin(&mut self, job: Job, needs: &Needs) -> usize {
+        let _ = job.request.set(Arc::clone(&needs.request));
         let is_served = job.permit.may_answer();
         // Taken after the lease was asked: an older one may know less of who may do what.
         let view = self.context.fabric.view();
@@ -320,7 +320,7 @@ impl ShardTask {
         workload: &Arc<Workload>,
         (seen, opened): (&View, &Opened),
     ) -> Ended {
-        let nothing = |outcome, upto| Ended { outcome, wrote: Wrote::Nothing, upto };
+        let nothing = Ended::nothing;
         let state = &*opened.state;
         let run = Run::new(Arc::clone(workload), needs.errand.way(&needs.request), needs.request.called());
         let allowed = allow(&needs.by, run, &seen.access);
@@ -329,7 +329,8 @@ impl ShardTask {
             Err(_) => Arc::clone(&needs.request),
         };
         // Else the request still names the caller that another node believes in, who may have replies here.
-        let idempotent = Idempotent::of(&request, seen.formats.0).filter(|_| allowed.is_ok());
+        let idempotent =
+            Idempotent::of(&request, seen.formats.0).filter(|_| allowed.is_ok() && job.reading.is_none());
         let idempotent = match needs.errand {
             Errand::Send => idempotent.map(Idempotent::later),
             _ => idempotent,
@@ -366,26 +367,29 @@ impl ShardTask {
                 return nothing(Outcome::Failed(problem), Position(0));
             }
         };
-        if matches!(needs.errand, Errand::Call | Errand::Send)
+        if matches!(needs.errand.way(&needs.request), Way::Client | Way::Preflight)
             && seen.formats >= OWNERS_DECIDE_SINCE
             && let Err(problem) = count(&self.context.bounds, &allowed, &request.key)
         {
             return nothing(Outcome::Failed(problem.at(job.permit.epoch())), Position(0));
         }
         // What is rare is boxed, since every call would carry the room for it.
+        if let Some(reading) = &job.reading {
+            return Box::pin(self.answer((job, &allowed, opened), (needs, &request), &reading.object)).await;
+        }
         if let Ok(parts) = opened.take_nameless()
             && !parts.is_empty()
         {
             Box::pin(remove(&self.context, job, opened, &parts)).await;
         }
-        let mut gone_until = None;
+        let (mut gone_until, mut _running) = (None, None);
         if !job.arrives && opened.may_have_remains().unwrap_or(true) {
             let cleared = async {
                 erasing::finish(&self.context, (job, opened), &needs.request.key).await?;
-                expire(&self.context, (job, workload, opened), needs).await
+                expire_for_call(&self.context, (job, workload, opened), needs).await
             };
             match Box::pin(cleared).await {
-                Ok(until) => gone_until = until,
+                Ok((until, running)) => (gone_until, _running) = (until, Some(running)),
                 Err(error) => {
                     let at = (job.permit.epoch(), workload.version);
                     return self.ended(workload, Err(error), Ok(Ok(timer::done())), at, state.last());
@@ -396,7 +400,10 @@ impl ShardTask {
         // What the guest reserves of the quota stays reserved until it is written.
         let _reserved = Arc::clone(&view);
         match &needs.errand {
-            Errand::Call => {}
+            Errand::Call | Errand::Socket(_) | Errand::Question(_) => {}
+            Errand::SocketEnds(ends) => {
+                return Box::pin(self.end_sockets((job, &allowed, opened), ends)).await;
+            }
             Errand::Mend(changes) => {
                 return Box::pin(self.mend((job, &allowed, opened), &needs.request.key, changes)).await;
             }
@@ -419,45 +426,7 @@ impl ShardTask {
                 return Box::pin(self.send((job, &allowed, opened), &request, idempotent)).await;
             }
         }
-        opened.count_near_quota(workload).await;
-        let warm = match self.warm_up(&allowed, opened).await {
-            Ok(warm) => warm,
-            Err(problem) => {
-                return nothing(Outcome::Failed(problem.at(job.permit.epoch())), state.last());
-            }
-        };
-        if let Some(streams) = needs.exchange.as_ref().and_then(|exchange| exchange.take()) {
-            return Box::pin(self.stream((job, &request, &allowed), warm, streams, (opened, view))).await;
-        }
-        let guest_request = to_host(&request);
-        let ran = self.carry_out((job, &allowed, opened), warm, guest_request, view).await;
-        let Some(Ran { warm, answer, writes }) = ran else { return nothing(Outcome::NotRun, Position(0)) };
-        let _ = job.ran.set(Instant::now());
-        let (epoch, version) = (warm.epoch, warm.edition.version);
-        let is_dropped = !writes.is_empty() && needs.request.is_preflight();
-        let written = match &answer {
-            Ok(Ok(reply)) if needs.room.as_ref().is_some_and(|room| !room.keep(&reply.body)) => {
-                Err(NotWritten::Busy(
-                    "this node has no room for the reply: too many others wait to be read".into(),
-                ))
-            }
-            Ok(Ok(_)) if is_dropped => Ok(Wrote::Nothing),
-            Ok(Ok(_)) if !writes.is_empty() && job.object.as_ref().is_some_and(|object| object.is_read()) => {
-                let method = &needs.request.method;
-                Err(NotWritten::TooLarge(format!(
-                    "{method:?} writes, and was deployed with --read-only {method}"
-                )))
-            }
-            Ok(Ok(reply)) if !writes.is_empty() => {
-                let writes = placed(workload.spec.state_scope, &needs.request.key, writes);
-                let changes = Changes { writes, idempotent, ..Changes::default() };
-                write(&self.context, job, opened, changes, (version, reply)).await
-            }
-            _ => Ok(Wrote::Nothing),
-        };
-        let written = self.unless_deleted(job, written);
-        self.keep(workload, warm, written.is_ok() && !is_dropped);
-        self.ended(workload, written, answer, (epoch, version), state.last())
+        self.run_guest((job, &allowed, opened), (needs, &request), view, idempotent).await
     }
 }
 

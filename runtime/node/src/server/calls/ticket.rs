@@ -2,12 +2,13 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::call::{GuestReply, GuestRequest};
 
 use super::errand::Errand;
 use super::exchange::Exchange;
 use super::in_flight::Room;
 use crate::server::allow::Identity;
+use crate::server::state::NotWritten;
 
 /// What a call needs to run: its bytes are here until it has, or is crossed out.
 #[derive(Debug)]
@@ -22,6 +23,18 @@ pub struct Needs {
     pub exchange: Option<Arc<Exchange>>,
     /// What it takes of the node's memory.
     pub room: Option<Arc<Room>>,
+}
+
+impl Needs {
+    /// Counts the reply that the guest has given.
+    ///
+    /// # Errors
+    /// The node has no room for it.
+    pub fn keep_room_for(&self, reply: &GuestReply) -> Result<(), NotWritten> {
+        let full = "this node has no room for the reply: too many others wait to be read";
+        let has_room = self.room.as_ref().is_none_or(|room| room.keep(&reply.body));
+        if has_room { Ok(()) } else { Err(NotWritten::Busy(full.into())) }
+    }
 }
 
 /// Decides once and for all whether a queued call starts or is crossed out: after one of them, the other

@@ -40,6 +40,13 @@ pub struct Taken {
     pub deadline: Instant,
 }
 
+impl Taken {
+    /// What an attempt is after one that may have run. That a question has run does not matter.
+    pub fn again(&self) -> Attempt {
+        if matches!(self.errand, Errand::Question(_)) { Attempt::First } else { Attempt::Repeated }
+    }
+}
+
 /// A call on its way.
 #[derive(Debug)]
 pub struct Trip {

@@ -76,7 +76,11 @@ fn nothing<T: DeserializeOwned>(what: &str) -> Result<T, Problem> {
     T::deserialize(unit).map_err(|error| Problem::new(Code::Internal, format!("{what}: {error}")))
 }
 
-async fn whole(body: Body) -> Result<Bytes, Problem> {
+/// Reads a body.
+///
+/// # Errors
+/// It is too large, or breaks off.
+pub(super) async fn whole(body: Body) -> Result<Bytes, Problem> {
     let whole = Limited::new(body, BODY_BYTES_MAX).collect().await;
     whole.map(Collected::to_bytes).map_err(|error| match error.is::<LengthLimitError>() {
         true => Problem::new(Code::BodyTooLarge, format!("the body may have at most {BODY_BYTES_MAX} bytes")),

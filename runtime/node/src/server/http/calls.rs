@@ -67,8 +67,22 @@ pub(super) fn respond(
     started: Instant,
 ) -> Response {
     let result = result.and_then(|answer| held(answer, &server.router.in_flight));
-    let outcome = outcome(&result);
-    if matches!(&result, Err(problem) if problem.code.status() >= 500 && problem.executed == Executed::No) {
+    let view = count(server, workload, &result, started);
+    match result {
+        Ok(answer) => answered(answer, default_type, &view),
+        Err(problem) => refused(problem),
+    }
+}
+
+/// Counts how a call went, and gives the view that it went by.
+pub(super) fn count(
+    server: &NodeServer,
+    workload: &str,
+    result: &Result<Answer, Problem>,
+    started: Instant,
+) -> Arc<View> {
+    let outcome = outcome(result);
+    if matches!(result, Err(problem) if problem.code.status() >= 500 && problem.executed == Executed::No) {
         server.router.records.traffic.refuse(moment_now());
     }
     // The node that has answered may have joined since the call was taken.
@@ -77,10 +91,7 @@ pub(super) fn respond(
     if view.workloads.contains_key(workload) {
         server.metrics.workloads.observe_call(workload, outcome, started.elapsed());
     }
-    match result {
-        Ok(answer) => answered(answer, default_type, &view),
-        Err(problem) => refused(problem),
-    }
+    view
 }
 
 /// The same answer, whose body is counted until its caller has read it.
@@ -118,6 +129,7 @@ fn refused(problem: Problem) -> Response {
 }
 
 /// What the request line asks for.
+#[derive(Clone)]
 pub(super) struct Target {
     pub(super) workload: String,
     pub(super) key: String,
@@ -135,6 +147,11 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// What it calls: the method, or the path and query of a component of wasi:http.
+    pub(super) fn called(&self) -> &str {
+        self.http.as_ref().map_or(&self.method, |http| &http.path_and_query)
+    }
+
     /// What a path of this form asks for.
     ///
     /// # Errors
@@ -298,8 +315,7 @@ pub(super) async fn admit(
     let mut caller = None;
     // Without a lease this node may know of no tokens, and of other versions than run.
     if view.lease_live || view.formats < OWNERS_DECIDE_SINCE {
-        let called = target.http.as_ref().map_or(&target.method, |http| &http.path_and_query);
-        caller = allow(&by, Run::new(Arc::clone(workload), way, called), &view.access)?.caller();
+        caller = allow(&by, Run::new(Arc::clone(workload), way, target.called()), &view.access)?.caller();
     }
     let place = server.admission.enter(workload, &target.key, view.formats)?;
     if workload.spec.http.is_some() {

@@ -27,6 +27,7 @@ use tower::Service;
 
 use super::paced::{Paced, Streams};
 use super::plain_words::PlainWords;
+use super::takeover::{Apart, Seat, Takeover};
 use super::unread::Unread;
 use super::versions::Begun;
 use super::waiting::{Held, InHand, Waiting, Waits};
@@ -77,6 +78,8 @@ pub enum Carrier {
 pub struct Bounds {
     /// Open at once; the next ones wait to be accepted.
     pub connections: usize,
+    /// Places for the connections of followers, as far as there are descriptors. Further followers keep theirs among the others.
+    pub apart: Arc<Semaphore>,
     /// Bytes of a request line and all headers.
     pub head_bytes: usize,
     /// How long a connection may stand still.
@@ -134,12 +137,10 @@ where
             () = quiet => break,
             ((io, from), room) = accepted => {
                 let (routes, bounds, endings) = (routes.clone(), bounds.clone(), endings.clone());
-                connections.spawn(follow(async move {
-                    bounds.waits.open.inc();
-                    serve_one((io, from), routes, &bounds, &endings).await;
-                    bounds.waits.open.dec();
-                    drop(room);
-                }));
+                // The semaphore is never closed.
+                let Ok(room) = room else { break };
+                let seat = Arc::new(Seat::new(room, bounds.waits.open.clone()));
+                connections.spawn(follow(async move { serve_one((io, from, seat), routes, &bounds, &endings).await }));
             }
             // Ended ones are taken out as they end, so that the set does not grow.
             Some(_) = connections.join_next() => {}
@@ -149,8 +150,12 @@ where
     while connections.join_next().await.is_some() {}
 }
 
-async fn serve_one<I>((io, from): (I, SocketAddr), routes: impl Routes, bounds: &Bounds, endings: &Endings)
-where
+async fn serve_one<I>(
+    (io, from, seat): (I, SocketAddr, Arc<Seat>),
+    routes: impl Routes,
+    bounds: &Bounds,
+    endings: &Endings,
+) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let leave = endings.leave.clone();
@@ -167,7 +172,9 @@ where
         () = asks_nothing => return,
     };
     let (requests, share) = (Arc::downgrade(&in_hand), Share::new(bounds.unread_bytes.into()));
+    let seats = Arc::new((Arc::clone(&seat), Arc::clone(&bounds.apart)));
     let service = service_fn(move |request: Request<Incoming>| {
+        let seats = Arc::clone(&seats);
         let mut routes = routes.clone();
         let leave = leave.clone();
         let (held, share) = (InHand::clone(&in_hand), Arc::clone(&share));
@@ -182,7 +189,15 @@ where
             }
             let mut response = share.answer(routes.call(request)).await;
             // Later versions say it for all requests at once.
-            let is_last = is_older && (unread.is_left(waits).await || leave.is_cancelled());
+            let mut is_last = is_older && (unread.is_left(waits).await || leave.is_cancelled());
+            if let (true, Ok(given)) = (is_older, &mut response)
+                && given.extensions().get::<Apart>().is_some()
+            {
+                seats.0.move_to(&seats.1);
+                let takeover = given.extensions_mut().remove::<Takeover>();
+                is_last = takeover.is_none();
+                *seats.0.takeover() = takeover.unwrap_or_default();
+            }
             if let (true, Ok(response)) = (is_last, &mut response) {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
@@ -212,13 +227,23 @@ where
         loop {
             tokio::select! {
                 // What goes wrong on a connection is its client's to notice.
-                _ = &mut served => break,
+                ended = &mut served => {
+                    if let Err(error) = ended {
+                        tracing::debug!(%from, ?error, "a connection has ended");
+                    }
+                    break;
+                }
                 // It ends with its next reply, or once it has been idle: its clocks are read whenever it is polled.
                 () = look() => {}
             }
         }
     }
-    let mut io = connection.into_parts().io.into_inner();
+    let http1::Parts { io, read_buf, .. } = connection.into_parts();
+    let (mut io, taker) = (io.into_inner(), seat.takeover().take());
+    if let Some(taker) = taker {
+        io.io_mut().io_mut().watch_writes_alone();
+        return taker(Box::new(io), read_buf).await;
+    }
     io.io_mut().io_mut().watch_no_more();
     linger(io, &endings.close).await;
 }

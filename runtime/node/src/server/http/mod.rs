@@ -3,6 +3,7 @@
 //! - [`routes`] lists them all; the [`table`] sets a guard ([`auth`]) before each, and [`asked`] reads requests by the types of their operation.
 //! - Each request of a client passes the [`entrance`] first.
 //! - Calls of workloads: [`calls`]; requests of components of wasi:http: [`web`], with [`web_key`] and `web_stream`; [`headers`] and `trailers` of both, and what `grpc` says besides.
+//! - [`questions`], and who is `following` after one: by a `feed`, or by a `socket` after its `upgrade`; `takeover` gives them their connections.
 //! - What there is: [`state`], [`why`], [`logs`], [`events`], [`audit`], [`certificates`], [`traffic`], [`place`]; [`neighbours`] asks other nodes.
 //! - `refusals` are what a node answers in a workload's place: whose pages may read them, and where `login` has who issues the tokens.
 //! - [`page`] has the files of the web page, which shows it, at the address of `admin`.
@@ -26,6 +27,8 @@ mod cross_origin;
 pub(super) mod early;
 pub mod entrance;
 pub mod events;
+mod feed;
+mod following;
 mod forwarded;
 mod grpc;
 pub mod headers;
@@ -41,6 +44,7 @@ pub mod page;
 pub mod place;
 mod plain_words;
 pub mod plans;
+pub mod questions;
 mod refusals;
 pub mod repair;
 pub mod restore;
@@ -48,13 +52,16 @@ pub mod routes;
 pub mod secrets;
 mod serve;
 pub mod settings;
+mod socket;
 pub mod state;
 mod strict;
 pub mod table;
+mod takeover;
 pub mod timers;
 pub mod traffic;
 mod trailers;
 mod unread;
+mod upgrade;
 mod versions;
 mod waiting;
 pub mod web;

@@ -17,7 +17,8 @@ use super::entrance::Entrance;
 use super::table::Table;
 use super::{
     access, admin, audit, backup, calls, certificates, components, events, login, logs, messages, nodes,
-    place, plans, repair, restore, secrets, settings, state, timers, traffic, web, weigher, why, workloads,
+    place, plans, questions, repair, restore, secrets, settings, state, timers, traffic, web, weigher, why,
+    workloads,
 };
 use crate::server::problem::{Code, Problem};
 use crate::server::timers::troubles::count_rows;
@@ -53,6 +54,7 @@ fn api(server: &Arc<NodeServer>) -> (Router<Arc<NodeServer>>, Open) {
 pub fn table(server: Arc<NodeServer>) -> Table {
     let table = Table::new(server)
         .serve_under("/v1/call/{*rest}", &api::calls::CALL, calls::call)
+        .serve_under("/v1/call/{*rest}", &api::calls::QUESTION, questions::ask)
         .serve_under("/v1/send/{*rest}", &api::messages::SEND, messages::send)
         .serve_under("/v1/sent/{*rest}", &api::messages::FATE, messages::fate)
         .serve_under("/w/{*rest}", &api::calls::WEB, web::serve)
@@ -94,6 +96,7 @@ fn deploying(table: Table) -> Table {
         .answer(&api::workloads::STATE, workloads::state)
         .answer(&api::objects::LIST, workloads::objects)
         .answer(&api::objects::ROWS, workloads::rows)
+        .serve(&api::objects::ASK, questions::ask_all)
         .serve(&api::place::PLACE, place::place)
         .answer(&api::objects::MEND, workloads::mend)
         .answer(&api::objects::ERASE, workloads::erase)

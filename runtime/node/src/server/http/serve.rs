@@ -68,10 +68,12 @@ pub(super) fn bounds(
             "{connections} clients can be connected, not {wanted}: raise the limit of open files (ulimit -n, LimitNOFILE)"
         );
     }
+    let spare = descriptors::left_for_clients() - connections;
     let open_max = usize::try_from(connections).unwrap_or(Semaphore::MAX_PERMITS);
     let ms = Duration::from_millis;
     connection::Bounds {
         connections: open_max,
+        apart: Arc::new(Semaphore::new(usize::try_from(limits.followers_max.min(spare)).unwrap_or_default())),
         head_bytes: usize::try_from(head_bytes).unwrap_or(usize::MAX),
         waits: Waits {
             head: ms(timings.header_read_ms),

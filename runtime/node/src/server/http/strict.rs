@@ -11,6 +11,9 @@ use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::Frame;
 
+use super::calls::CALL_PREFIX;
+use super::hosts::WEB_PREFIX;
+use super::upgrade;
 use crate::server::problem::{Code, Problem};
 
 /// Refuses a request that two readers could take for different ones, or that asks for what no node does.
@@ -37,8 +40,12 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
         return Err(Problem::new(Code::NotImplemented, "CONNECT is for proxies, and a node is none"));
     }
     // Other upgrades, as to h2c, are offers: their clients go on without.
-    if headers.get(header::UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket")) {
-        let words = "nodes open no WebSockets: send plain requests, or read a streamed response";
+    let path = request.uri().path();
+    let has_sockets =
+        request.method() == Method::GET && [CALL_PREFIX, WEB_PREFIX].iter().any(|of| path.starts_with(of));
+    if upgrade::is_wanted(headers) && !has_sockets {
+        let words =
+            "a WebSocket opens by a GET of /v1/call/WORKLOAD/KEY or /w/WORKLOAD/PATH, and nowhere else";
         return Err(Problem::new(Code::NotImplemented, words));
     }
     let codings = headers.get_all(header::TRANSFER_ENCODING).iter().filter_map(|line| line.to_str().ok());

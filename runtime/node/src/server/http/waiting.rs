@@ -117,7 +117,7 @@ impl<I> Waiting<I> {
         self.unwatched = true;
     }
 
-    /// From now on it is one of HTTP/2.
+    /// From now on it is one of HTTP/2, or a WebSocket.
     pub(super) fn watch_writes_alone(&mut self) {
         self.has_streams = true;
     }

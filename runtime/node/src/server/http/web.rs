@@ -9,12 +9,14 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use shardloom_protocol::call::HttpTarget;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::live::FEED_HEADER;
 use tokio::time::Instant;
 
 use super::calls::{self, Target, check_key, decoded, respond};
+use super::following::Kept;
 use super::forwarded::Came;
 use super::hosts::{AtRoot, WEB_PREFIX};
-use super::{strict, web_key, web_session, web_stream};
+use super::{feed, strict, upgrade, web_key, web_session, web_stream};
 use crate::server::NodeServer;
 use crate::server::calls::deployed::not_deployed;
 use crate::server::calls::errand::Errand;
@@ -33,7 +35,13 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
         Ok(target) => target,
         Err(problem) => return problem.into_response(),
     };
+    if upgrade::is_wanted(request.headers()) {
+        return Box::pin(upgrade::open(server, target, request, started)).await;
+    }
     let head = request.method() == Method::HEAD;
+    // Only the response tells whether this is for a feed: the component may stream events itself.
+    let follower = (request.method() == Method::GET && feed::is_wanted(request.headers()))
+        .then(|| Box::new((target.clone(), request.headers().clone())));
     let workload = target.workload.clone();
     let session = web_session::begin(&target, request.headers_mut());
     let taken = if view.workloads.get(&workload).is_some_and(|found| found.streams()) {
@@ -46,6 +54,14 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
         Err(problem) => (Err(problem), None),
     };
     let reply = result.as_ref().ok().and_then(|answer| answer.said.as_ref().ok());
+    if let Some(follower) = follower
+        && (reply.is_some_and(|reply| reply.header(FEED_HEADER).is_some())
+            || feed::is_back(&follower.1, &result))
+    {
+        drop(body);
+        let (target, headers) = *follower;
+        return Box::pin(feed::open(Kept::new(server, target, headers.clone()), &headers, started)).await;
+    }
     let is_streamed = body.is_some();
     // Of a body that is held whole the length is counted.
     let by_component = |status: u16| head || is_streamed || status == StatusCode::NOT_MODIFIED;

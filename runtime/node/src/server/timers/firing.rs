@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use shardloom_objects::looks::{Look, Page};
-use shardloom_objects::timers::due_row;
+use shardloom_objects::timers::{SOCKETS, due_row};
 use shardloom_objects::turns::{Command, Event, Place};
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::timers::{TimerAct, TimerTurn};
@@ -21,6 +21,7 @@ use crate::server::allow::Identity;
 use crate::server::calls::errand::Errand;
 use crate::server::calls::task::holds_shard_max;
 use crate::server::calls::trip::{Step, Taken};
+use crate::server::live::socket_ends;
 use crate::server::node_server::NodeServer;
 use crate::server::state::{ShardState, WorkloadState};
 use crate::server::view::View;
@@ -217,12 +218,20 @@ async fn fire(server: &NodeServer, place: &Place, row: &[u8]) -> bool {
         body: Bytes::new(),
         http: None,
     };
+    let errand = match timer.name {
+        // Before the turn: no call waits for other nodes.
+        SOCKETS => match Box::pin(socket_ends::look(server, place, timer.key)).await {
+            Some(ends) => Errand::SocketEnds(Arc::new(ends)),
+            None => return false,
+        },
+        name => Errand::Timer(Arc::new(TimerTurn { name: name.to_owned(), act: TimerAct::Fire })),
+    };
     let taken = Taken {
         id: server.router.new_id(),
         workload: workload.name.clone(),
         key_from: None,
         request: Arc::new(request),
-        errand: Errand::Timer(Arc::new(TimerTurn { name: timer.name.to_owned(), act: TimerAct::Fire })),
+        errand,
         by: Identity::Node(view.this_node),
         exchange: None,
         room: None,

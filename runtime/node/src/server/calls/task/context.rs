@@ -8,8 +8,11 @@ use tokio_util::task::TaskTracker;
 use super::Warm;
 use crate::server::admission::KeyBounds;
 use crate::server::calls::agenda::Agenda;
+use crate::server::calls::audience::Audience;
 use crate::server::calls::commit_latency::CommitLatency;
 use crate::server::calls::instances::Instances;
+use crate::server::calls::others::Asks;
+use crate::server::calls::reading::Objects;
 use crate::server::calls::records::CallRecords;
 use crate::server::calls::undelivered::Undelivered;
 use crate::server::calls::version_counts::VersionCounts;
@@ -40,6 +43,12 @@ pub struct TaskContext {
     pub commit_latency: Arc<CommitLatency>,
     /// Guests for whichever object is called next.
     pub instances: Instances<Warm>,
+    /// The objects that are asked.
+    pub objects: Objects,
+    /// Where the questions of guests go.
+    pub asks: Arc<Asks>,
+    /// Who follows the objects.
+    pub audience: Arc<Audience>,
     /// When timers are due.
     pub agenda: Arc<Agenda>,
     /// By which clock.

@@ -10,7 +10,7 @@ use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::timeout_at;
 
-use super::submitting::submit;
+use super::submitting::{Order, submit};
 use super::writing::{Changes, write_undivided};
 use super::{GuestReply, Job, Opened, TaskContext, Wrote};
 use crate::server::state::{NotWritten, to_log};
@@ -57,7 +57,7 @@ async fn write_divided(
         for batch in divided.batches(AllRules) {
             match batch {
                 Batch::Parts(rows) => {
-                    submit(context, job, opened, to_log(rows), None).await?;
+                    submit((context, job, opened), to_log(rows), None, Order::Any).await?;
                     committed(job, opened, opened.state.last()).await?;
                 }
                 Batch::Call(writes) => {
@@ -77,7 +77,7 @@ async fn write_divided(
 pub(super) async fn remove(context: &TaskContext, job: &Job, opened: &Opened, parts: &[Parts]) {
     let mut rows = parts.iter().flat_map(Parts::removal);
     while let Some(next) = next_batch(&mut rows) {
-        if let Err(error) = submit(context, job, opened, to_log(next), None).await {
+        if let Err(error) = submit((context, job, opened), to_log(next), None, Order::Any).await {
             tracing::debug!(shard = %opened.shard, %error, "parts of a value are left");
             return;
         }

@@ -3,11 +3,12 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use shardloom_protocol::call::GuestRequest;
 use tokio::sync::oneshot;
 
 use crate::server::calls::attempt::Attempt;
 use crate::server::calls::outcome::Outcome;
-use crate::server::calls::reading::Use;
+use crate::server::calls::reading::Reading;
 use crate::server::calls::ticket::{Needs, Ticket};
 use crate::server::fabric::Permit;
 use crate::server::view::Workload;
@@ -23,8 +24,10 @@ pub struct Job {
     pub id: u128,
     /// Whether it needs no guest, and waits for no other call.
     pub arrives: bool,
-    /// How it uses its object, where some calls write nothing.
-    pub object: Option<Use>,
+    /// Its place beside the calls of its object, if it is a question.
+    pub reading: Option<Reading>,
+    /// What it asks for, once it has begun.
+    pub request: OnceLock<Arc<GuestRequest>>,
     /// Whether it may have run before.
     pub attempt: Attempt,
     /// Until when its caller waits.
@@ -37,4 +40,11 @@ pub struct Job {
     pub queued: Instant,
     /// When its guest was done.
     pub ran: OnceLock<Instant>,
+}
+
+impl Job {
+    /// Its key, once it has begun.
+    pub fn key(&self) -> &str {
+        self.request.get().map_or("", |request| &request.key)
+    }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use shardloom_host::{StateView, Write};
 use shardloom_objects::extract::replacing;
+use shardloom_objects::feed;
 use shardloom_protocol::objects::RowChanges;
 
 use super::dividing::write;
@@ -53,7 +54,8 @@ impl ShardTask {
         let at = (job.permit.epoch(), workload.version);
         let reply = GuestReply { body: count.to_string().into(), ..done() };
         let written = match writes {
-            Ok(writes) => {
+            Ok(mut writes) => {
+                writes.push(feed::removed());
                 write(&self.context, job, opened, Changes { writes, ..Changes::default() }, (at.1, &reply))
                     .await
             }

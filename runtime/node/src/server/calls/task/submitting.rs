@@ -10,6 +10,7 @@ use tokio::time::timeout_at;
 
 use super::{Job, Opened, TaskContext, Wrote, is_deleted};
 use crate::server::allow::{Act, Identity, allow};
+use crate::server::calls::reading::Alone;
 use crate::server::fabric::view_when;
 use crate::server::state::NotWritten;
 use crate::server::view::{View, Workload};
@@ -26,18 +27,32 @@ fn may_write(job: &Job, view: &View) -> bool {
     !is_misplaced(job, view) && !view.movable.contains(&job.workload.name)
 }
 
+/// When a batch may be logged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    /// While no question of its object runs (rule 39).
+    BetweenQuestions,
+    /// At any time: no question reads its rows, or whoever writes it has seen to that.
+    Any,
+}
+
+/// Waits until no question of the call's object runs.
+pub(super) async fn alone(context: &TaskContext, job: &Job, opened: &Opened) -> Alone {
+    // Boxed, since every call would carry the room for it.
+    Box::pin(context.objects.of(&job.workload, opened.shard, job.key()).alone()).await
+}
+
 /// Gives the changes their place in the log; without a reply they are no part of the call.
 pub(super) async fn submit(
-    context: &TaskContext,
-    job: &Job,
-    opened: &Opened,
+    (context, job, opened): (&TaskContext, &Job, &Opened),
     changes: Vec<Change>,
     reply: Option<Bytes>,
+    order: Order,
 ) -> Result<Wrote, NotWritten> {
     let workload = opened.namespace.to_string();
     let request = if reply.is_some() { job.id } else { 0 };
     let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
-    let changed = context.fabric.changed();
+    let (changed, mut waited) = (context.fabric.changed(), None);
     loop {
         // Before the view: what is looked at is as new as that, or newer.
         let seen = *changed.borrow();
@@ -54,8 +69,13 @@ pub(super) async fn submit(
         }
         // Looked at again at the moment when the write begins to count, if anything has changed: a deploy that
         // asks this node whether the name has state either hears of the write, or is seen here.
-        let may = |_| *changed.borrow() == seen || may_write(job, &context.fabric.view());
-        match opened.state.write_when(&batch, &may).await {
+        let is_placed = || *changed.borrow() == seen || may_write(job, &context.fabric.view());
+        // A question that is taken in hand after this look reads behind the batch.
+        let must_wait =
+            || order == Order::BetweenQuestions && waited.is_none() && context.objects.are_asked();
+        let written = opened.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
+        match written {
+            Err(NotWritten::Overtaken) if must_wait() => waited = Some(alone(context, job, opened).await),
             Err(NotWritten::Overtaken) => {}
             written => {
                 written?;

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_api::place::CallCause;
-use shardloom_host::{HttpTarget, Request, StateView, Write};
+use shardloom_host::{HttpTarget, Purpose, Request, StateView, Write};
 use shardloom_objects::expiring::next_alarm;
-use shardloom_objects::timers::{ERASING, EXPIRING, MESSAGES, Timer, TimerName};
+use shardloom_objects::feed::{self, Followers};
+use shardloom_objects::timers::{ERASING, EXPIRING, FOLLOWED, MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::{Given, GuestFailure, GuestReply};
 use shardloom_protocol::grant::Grant;
+use shardloom_protocol::live::ObjectName;
 use shardloom_protocol::timers::{TimerAct, TimerTurn};
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{Run, in_order};
@@ -26,7 +28,7 @@ use crate::server::state::NotWritten;
 use crate::server::view::Workload;
 
 /// The header in which a guest is told who calls, if that is no client.
-const FROM: &str = "shardloom-from";
+pub(super) const FROM: &str = "shardloom-from";
 /// Where a component of wasi:http is told that it is.
 const AUTHORITY: &str = "shardloom";
 /// From here on a status of such a component says that it does not want the call.
@@ -75,9 +77,13 @@ impl ShardTask {
                 let (call, due) = ((job, workload, opened), (name, timer, now));
                 return match name.name {
                     MESSAGES => self.next_message(call, (key, due.1.schedule.tries + 1, now), view).await,
-                    EXPIRING => {
-                        // A step of the sweep comes before each call, and so before this one.
-                        let writes = match next_alarm(&*opened.view, name.key) {
+                    EXPIRING | FOLLOWED => {
+                        let alarm = match name.name {
+                            // A step of the sweep comes before each call, and so before this one.
+                            EXPIRING => next_alarm(&*opened.view, key),
+                            _ => feed::looked(key, &due.1, self.followers(workload, key), now),
+                        };
+                        let writes = match alarm {
                             Ok(alarm) => vec![alarm],
                             Err(error) => {
                                 return Ended { outcome: trouble(error, job), wrote: Wrote::Nothing, upto };
@@ -96,6 +102,12 @@ impl ShardTask {
         let written = change(&self.context, (job, opened), name, next.as_ref(), Vec::new()).await;
         let written = self.unless_deleted(job, written);
         self.ended(workload, written, Ok(Ok(done())), at, opened.state.last())
+    }
+
+    fn followers(&self, workload: &Workload, key: &str) -> Followers {
+        let nodes =
+            self.context.audience.of(&ObjectName { workload: workload.name.clone(), key: key.to_owned() });
+        if nodes.is_empty() { Followers::None } else { Followers::Some }
     }
 
     /// Has the guest carry out what the timer is for, and notes in the same batch what becomes of the timer.
@@ -228,19 +240,21 @@ pub(super) fn stored_request(
     from: Option<String>,
 ) -> Request {
     let is_http = workload.spec.http.is_some();
-    let slash = if method.starts_with('/') { "" } else { "/" };
     Request {
         key: key.to_owned(),
         method: if is_http { "POST" } else { method }.to_owned(),
         headers: from.map(|from| (FROM.to_owned(), from)).into_iter().collect(),
         body: body.to_vec(),
         trailers: Vec::new(),
-        http: is_http.then(|| HttpTarget {
-            tls: false,
-            authority: AUTHORITY.to_owned(),
-            path_and_query: format!("{slash}{method}"),
-        }),
+        http: is_http.then(|| http_target(method)),
+        purpose: Purpose::Call,
     }
+}
+
+/// Where a component of wasi:http gets a method that no client has asked for.
+pub fn http_target(method: &str) -> HttpTarget {
+    let slash = if method.starts_with('/') { "" } else { "/" };
+    HttpTarget { tls: false, authority: AUTHORITY.to_owned(), path_and_query: format!("{slash}{method}") }
 }
 
 /// How a run has ended; none where that is this node's own trouble, so that it counts for nothing.

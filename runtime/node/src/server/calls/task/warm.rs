@@ -8,8 +8,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use shardloom_host::Clock;
 use shardloom_host::Recipients;
 use shardloom_host::{
-    CallEnd, CallError, HandlerInstance, HttpTarget, Place, Request, Setting, SharedLog, SpanSink, StateView,
-    TimeoutKind, Write,
+    CallEnd, CallError, HandlerInstance, HttpTarget, Place, Purpose, Request, Setting, SharedLog, SpanSink,
+    StateView, TimeoutKind, Write,
 };
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::trailers;
@@ -18,6 +18,7 @@ use shardloom_sharding::ids::{Epoch, Position};
 
 use super::{Job, Opened, Seen, ShardTask, outcome};
 use crate::server::allow::AllowedRun;
+use crate::server::calls::others::WayOut;
 use crate::server::guests;
 use crate::server::outgoing::GrantedHosts;
 use crate::server::problem::{Code, Problem};
@@ -77,6 +78,9 @@ const ANSWER_TIME: Duration = Duration::from_millis(100);
 /// How long a call may wait, for a thread or for other hosts, beyond the time that it may compute.
 const CALL_WAITS_MAX: Duration = Duration::from_secs(59);
 
+/// How long a question may take: the writes of its object wait for it.
+pub const QUESTION_MAX: Duration = Duration::from_secs(10);
+
 /// The longest that one call may hold its shard. The caller's own deadline does not count here: a hurried
 /// caller would throw the guest's memory away for all others.
 pub fn holds_shard_max(workload: &Workload) -> Duration {
@@ -107,6 +111,9 @@ impl ShardTask {
         let started = Instant::now();
         let mut until = started + holds_shard_max(workload);
         let in_time = job.deadline - ANSWER_TIME.min((job.deadline - started) / 10);
+        if job.reading.is_some() && !workload.spec.read_only.contains(&request.method) {
+            until = until.min(started + QUESTION_MAX);
+        }
         // Nobody else has a use for the instance, and the caller hears what has become of its writes.
         let is_callers = !workload.keeps_instances() && in_time < until;
         if is_callers {
@@ -216,6 +223,12 @@ impl ShardTask {
             outgoing: GrantedHosts::of(&workload.name, &spec.grants, &context.fabric, guests.outgoing()),
             clock: self.clock(),
             recipients: self.recipients(workload),
+            others: Some(Arc::new(WayOut {
+                fabric: Arc::clone(&context.fabric),
+                asks: Arc::clone(&context.asks),
+                audience: Arc::clone(&context.audience),
+                grants: spec.grants.to_vec(),
+            })),
             spans: self.spans(),
         })
     }
@@ -254,5 +267,7 @@ pub(super) fn to_host(request: &GuestRequest) -> Request {
             authority: target.authority.clone(),
             path_and_query: target.path_and_query.clone(),
         }),
+        // Anybody may send a preflight.
+        purpose: if request.is_preflight() { Purpose::Question } else { Purpose::Call },
     }
 }

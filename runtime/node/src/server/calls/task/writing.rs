@@ -1,16 +1,18 @@
 //! The changes of a call as the log takes them: with those of the rows that follow from them.
 
 use shardloom_host::{StateError, StateView, Write};
-use shardloom_objects::erasure;
 use shardloom_objects::expiring::with_expiry;
 use shardloom_objects::expiry::value_of;
 use shardloom_objects::timers::with_index;
+use shardloom_objects::{erasure, feed};
+use shardloom_protocol::live::ObjectName;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::sending::receivers;
-use super::submitting::submit;
+use super::submitting::{Order, alone, submit};
 use super::{GuestReply, Idempotent, Job, Opened, TaskContext, Wrote};
+use crate::server::calls::audience::Commit;
 use crate::server::calls::outcome::to_keep;
 use crate::server::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
 use crate::server::guests;
@@ -44,13 +46,19 @@ pub(super) async fn write_undivided(
 ) -> Result<Wrote, NotWritten> {
     let receivers = receivers(context, &changes.writes).await?;
     let erases = erasure::asked_in(&changes.writes).is_some();
-    if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !erases {
+    // What becomes of events depends on the head, which a question may write (rule 40).
+    let tells = erases || changes.writes.iter().any(feed::is_staged);
+    // Before the rows that objects share: no other object waits for this one's questions.
+    let waits = !job.arrives && (tells || context.objects.are_asked());
+    let _alone = if waits { Some(alone(context, job, opened).await) } else { None };
+    let order = if waits || job.arrives { Order::Any } else { Order::BetweenQuestions };
+    if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !tells {
         let writes = indexed(opened, changes.writes)?;
         let kept = (!changes.is_apart).then(|| to_keep(reply.1));
-        return submit(context, job, opened, to_log(writes), kept).await;
+        return submit((context, job, opened), to_log(writes), kept, order).await;
     }
     let mut shared = opened.shared_rows().await;
-    let written = write_shared((context, job, opened), changes, receivers, reply, &mut shared).await;
+    let written = write_shared((context, job, opened), (changes, order), receivers, reply, &mut shared).await;
     if written.is_err() {
         shared.recount();
     }
@@ -60,12 +68,13 @@ pub(super) async fn write_undivided(
 /// The same with leave to change the rows that objects share.
 async fn write_shared(
     (context, job, opened): (&TaskContext, &Job, &Opened),
-    changes: Changes<'_>,
+    (changes, order): (Changes<'_>, Order),
     receivers: Vec<ShardId>,
     (version, reply): (u64, &GuestReply),
     shared: &mut SharedRows,
 ) -> Result<Wrote, NotWritten> {
-    let Changes { writes, idempotent, shared: change, is_stored, .. } = changes;
+    let Changes { mut writes, idempotent, shared: change, is_stored, .. } = changes;
+    let mut staged = writes.extract_if(.., |write| feed::is_staged(write)).last();
     if !receivers.is_empty() {
         let undelivered = shared.undelivered(&*opened.view)?;
         if !is_stored && *undelivered >= UNDELIVERED_MAX {
@@ -82,24 +91,43 @@ async fn write_shared(
         opened.note_erasure()?;
         let begun = erasure::begun(&*opened.view, key, context.time.now().unwrap_or(0))?;
         writes.extend(begun);
+        staged = Some(feed::removed());
+    }
+    let (mut growth, mut news) = (0, None);
+    if let Some(staged) = staged {
+        let (mut rows, told) = feed::kept(AllRules, &*opened.view, (job.key(), staged), word())?;
+        writes.extend(rows.extract_if(.., |row| !feed::has_entries(&row.key)));
+        (growth, news) = (opened.view.growth_of_replies(&rows)?, told);
+        writes.extend(rows);
     }
     let mut changes = indexed(opened, writes)?;
-    let (served, mut growth) = (shared.uncounted.elapsed(), 0);
+    let served = shared.uncounted.elapsed();
     if let Some(call) = &idempotent {
         let state_bytes_max = guests::limits(&job.workload.spec.limits).state_bytes;
         let kept = call.changes(&*opened.view, state_bytes_max, (version, reply), served)?;
-        growth = opened.view.growth_of_replies(&kept)?;
+        growth += opened.view.growth_of_replies(&kept)?;
         changes.extend(kept);
     }
     if changes.is_empty() {
         return Ok(Wrote::Nothing);
     }
-    submit(context, job, opened, to_log(changes), Some(to_keep(reply))).await?;
+    submit((context, job, opened), to_log(changes), Some(to_keep(reply)), order).await?;
     if idempotent.is_some() {
         shared.uncounted += served;
-        opened.view.note_replies(growth);
+    }
+    opened.view.note_replies(growth);
+    if let Some(news) = news {
+        let object = ObjectName { workload: job.workload.name.clone(), key: job.key().to_owned() };
+        let upto = feed::told_after(AllRules, opened.state.last());
+        let commit = Commit { at: (opened.shard, opened.epoch), upto, committed: opened.state.committed() };
+        context.audience.tell(object, news, commit);
     }
     Ok(Wrote::Something)
+}
+
+/// A word for the id of an event.
+pub(super) fn word() -> u32 {
+    rand::random()
 }
 
 /// A call's changes, with those of the rows by which timers, and values that expire, are found.

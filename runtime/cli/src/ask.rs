@@ -1,0 +1,84 @@
+//! `shardloom ask`: one question to each object of a workload.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use clap::Args;
+use shardloom_api::objects::{ASK, AskLine, AskQuery};
+
+use super::Global;
+use super::call::body_of;
+use super::client::{Outgoing, SLOW};
+
+/// How long nothing may come: objects with empty answers have no lines.
+const SILENCE_MAX: Duration = SLOW;
+
+/// Put a question to each object of a workload, and print a line of JSON for each answer that is not empty.
+#[derive(Args)]
+#[command(after_help = "The method may write nothing. The last line says how many objects were asked.
+The command exits with 1 if an object or a shard has not answered.
+
+Example:
+  shardloom ask boards --method summary")]
+pub struct Ask {
+    /// The workload.
+    workload: String,
+    /// The method that answers; for a component of wasi:http, the path.
+    #[arg(long, default_value = "")]
+    method: String,
+    /// Only objects whose keys begin like this.
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// The body of each question: text, @FILE, or - for standard input.
+    #[arg(long, default_value = "", value_name = "TEXT|@FILE|-")]
+    body: String,
+}
+
+impl Ask {
+    pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let (body, query) = (body_of(&self.body)?, AskQuery { method: self.method, prefix: self.prefix });
+        let mut lines = Lines { out: io::stdout(), line: Vec::new(), errors: 0, unanswered: None };
+        global.client()?.stream(
+            Outgoing::of(&ASK, &self.workload, &query).body(&body),
+            SILENCE_MAX,
+            &mut lines,
+        )?;
+        let Some(shards) = lines.unanswered else { bail!("the answers have broken off: ask again") };
+        ensure!(lines.errors == 0, "{} object(s) have not answered: their lines say why", lines.errors);
+        ensure!(shards == 0, "{shards} shard(s) have not answered: `shardloom status` says why");
+        Ok(())
+    }
+}
+
+/// Passes lines on, and notes what they say.
+struct Lines<W> {
+    out: W,
+    /// What has come of the next one.
+    line: Vec<u8>,
+    errors: u64,
+    /// Shards without an answer, once the last line has come.
+    unanswered: Option<usize>,
+}
+
+impl<W: Write> Write for Lines<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.line.extend(part);
+            if !part.ends_with(b"\n") {
+                continue;
+            }
+            match serde_json::from_slice(&self.line) {
+                Ok(AskLine::Error { .. }) => self.errors += 1,
+                Ok(AskLine::End { unanswered_shards, .. }) => self.unanswered = Some(unanswered_shards.len()),
+                _ => {}
+            }
+            self.out.write_all(&std::mem::take(&mut self.line))?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}

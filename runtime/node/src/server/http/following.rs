@@ -1,0 +1,297 @@
+//! One follower, of a feed or a socket: its question, which the node keeps and asks again, and its way through the events.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, header};
+use bytes::Bytes;
+use futures::stream::{self, Stream};
+use serde::Deserialize;
+use shardloom_api::calendar::now_unix_ms;
+use shardloom_api::calls::IDEMPOTENCY_HEADER;
+use shardloom_objects::feed::check_followed;
+use shardloom_objects::following::{Follower, Stop, Topics};
+use shardloom_protocol::live::{Event, EventId, FEED_HEADER, ObjectName, PLACE_HEADER, Question, SocketId};
+use shardloom_sharding::protocol::rules::AllRules;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::auth::bearer;
+use super::calls::{Target, take};
+use crate::server::NodeServer;
+use crate::server::calls::errand::Errand;
+use crate::server::calls::outcome::Answer;
+use crate::server::followed::Feed;
+use crate::server::live::asking::has_level;
+use crate::server::problem::{Code, Problem};
+use crate::server::view::Standing;
+
+/// How long an answer lets somebody follow: whoever was not rechecked is found out then.
+const LEAVE_MAX: Duration = Duration::from_secs(600);
+/// And at least: issuers' tokens are taken for a while after their end.
+const LEAVE_MIN: Duration = Duration::from_secs(10);
+/// How often a follower hears its place while nothing happens: proxies cut after a minute or less.
+const STILL_EVERY: Duration = Duration::from_secs(15);
+/// The pause before a question is asked again that nobody has answered.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// A client's request, to be made again and again.
+pub(super) struct Kept {
+    pub(super) server: Arc<NodeServer>,
+    pub(super) target: Target,
+    headers: HeaderMap,
+}
+
+impl Kept {
+    pub(super) fn new(server: Arc<NodeServer>, target: Target, mut headers: HeaderMap) -> Kept {
+        for name in [IDEMPOTENCY_HEADER, header::TRANSFER_ENCODING.as_str(), header::CONTENT_LENGTH.as_str()]
+        {
+            headers.remove(name);
+        }
+        Kept { server, target, headers }
+    }
+
+    pub(super) fn object(&self) -> ObjectName {
+        ObjectName { workload: self.target.workload.clone(), key: self.target.key.clone() }
+    }
+
+    /// Makes it, for an errand and with a body.
+    pub(super) async fn call(&self, errand: Errand, body: Option<Bytes>) -> Result<Answer, Problem> {
+        let mut target = Target { errand, ..self.target.clone() };
+        let mut request = Request::new(Body::empty());
+        *request.headers_mut() = self.headers.clone();
+        if let Some(body) = body {
+            request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
+            *request.body_mut() = body.into();
+            if target.http.is_some() {
+                "POST".clone_into(&mut target.method);
+            }
+        }
+        let view = self.server.router.view_with(&target.workload).await;
+        // Boxed: a follower would carry the room for it while it waits.
+        Box::pin(take(&self.server, &view, target, request)).await
+    }
+
+    /// How long an answer holds: no longer than the token of an issuer, which was checked for it.
+    fn leave(&self) -> Duration {
+        #[derive(Clone, Deserialize)]
+        struct Claims {
+            exp: u64,
+        }
+        let claims = bearer(&self.headers)
+            .and_then(|token| jsonwebtoken::dangerous::insecure_decode::<Claims>(token).ok());
+        let left =
+            claims.map(|token| Duration::from_secs(token.claims.exp.saturating_sub(now_unix_ms() / 1000)));
+        left.unwrap_or(LEAVE_MAX).clamp(LEAVE_MIN, LEAVE_MAX)
+    }
+}
+
+/// What a follower is told next.
+pub(super) enum Step {
+    /// Events with their ids, and hints.
+    Events(Vec<(Option<EventId>, Event)>),
+    /// The state again, and its place.
+    State(EventId, Bytes),
+    /// Nothing has happened; its place.
+    Still(EventId),
+    /// The object was told that this socket has ended.
+    Closed(SocketId),
+    /// Nothing more comes.
+    End(End),
+}
+
+/// Why nothing more comes.
+#[derive(Clone, Copy)]
+pub(super) enum End {
+    /// The node ends or is cut off, or the workload is gone.
+    Away,
+    /// The question was asked again, and refused.
+    Refused,
+}
+
+/// A question that has not opened a feed, as a call's caller would hear it.
+pub(super) type NotFollowed = Box<Result<Answer, Problem>>;
+
+/// Whether the same question may well succeed in a moment.
+pub(super) fn passes(result: &Result<Answer, Problem>) -> bool {
+    match result {
+        Ok(Answer { said, .. }) => said.as_ref().is_ok_and(|reply| matches!(reply.status, 429 | 503)),
+        Err(problem) => matches!(problem.code.status(), 429 | 503 | 504) || problem.code == Code::OwnerLost,
+    }
+}
+
+/// A follower.
+pub(super) struct Following {
+    pub(super) kept: Arc<Kept>,
+    feed: Arc<Feed>,
+    follower: Follower,
+    /// What its question was asked under, and until when the answer holds.
+    leave: (Standing, Instant),
+    /// Why it has to be asked again before anything else.
+    held: Option<Stop>,
+    /// When its client is to hear of it next.
+    still: Instant,
+    _place: Place,
+}
+
+/// Has a follower counted.
+struct Place {
+    _permit: OwnedSemaphorePermit,
+    server: Arc<NodeServer>,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.server.metrics.followers.dec();
+    }
+}
+
+/// An answer that lets its client follow.
+struct Allowed {
+    answer: Answer,
+    follower: Follower,
+    leave: (Standing, Instant),
+}
+
+impl Following {
+    /// Asks a client's question. The follower begins at the place that it names if it can, or else behind the answer.
+    pub(super) async fn open(kept: Kept, after: Option<EventId>) -> Result<(Following, Answer), NotFollowed> {
+        let (server, refused) = (Arc::clone(&kept.server), |problem| Box::new(Err(problem)));
+        let checked = check_followed(&kept.target.key);
+        checked.map_err(|words| refused(Problem::new(Code::BadRequest, words.to_string())))?;
+        has_level(&server).await.map_err(refused)?;
+        let permit =
+            Arc::clone(&server.followed.places).try_acquire_owned().ok().filter(|_| !is_away(&server));
+        let full =
+            "this node takes no more followers: it is ending or cut off, or has limits.followers_max of them";
+        let permit = permit.ok_or_else(|| refused(Problem::new(Code::Overloaded, full)))?;
+        server.metrics.followers.inc();
+        let place = Place { _permit: permit, server };
+        // Before the question: news that overtakes its answer is kept.
+        let feed = place.server.followed.feed(kept.object());
+        let Allowed { answer, follower, leave } = ask(&kept, &feed, after).await?;
+        let still = Instant::now() + STILL_EVERY;
+        Ok((
+            Following { kept: Arc::new(kept), feed, follower, leave, held: None, still, _place: place },
+            answer,
+        ))
+    }
+
+    /// Where it is.
+    pub(super) fn place(&self) -> EventId {
+        self.follower.place()
+    }
+
+    /// All that it is told.
+    pub(super) fn steps(self) -> impl Stream<Item = Step> + Send {
+        stream::unfold(self, async |mut following| {
+            let step = following.next().await;
+            following.still = Instant::now() + STILL_EVERY;
+            Some((step, following))
+        })
+    }
+
+    async fn next(&mut self) -> Step {
+        let (server, feed) = (Arc::clone(&self.kept.server), Arc::clone(&self.feed));
+        loop {
+            let mut more = pin!(feed.more.notified());
+            more.as_mut().enable();
+            if is_away(&server) {
+                return Step::End(End::Away);
+            }
+            let now = Instant::now();
+            if now >= self.leave.1 || server.fabric.view().standing(&feed.object.workload) != self.leave.0 {
+                self.held.get_or_insert(Stop::Recheck);
+            }
+            if self.held.is_none() {
+                let mut events = Vec::new();
+                let stop = self
+                    .follower
+                    .read(AllRules, &mut feed.chain(), |id, event| events.push((id, event.clone())));
+                match stop {
+                    Stop::Wait => server.followed.want(&feed),
+                    Stop::Full => {}
+                    stop => self.held = Some(stop),
+                }
+                if !events.is_empty() {
+                    return Step::Events(events);
+                }
+            }
+            if now >= self.still {
+                return Step::Still(self.place());
+            }
+            match self.held {
+                Some(Stop::Closed(socket)) => {
+                    self.held = None;
+                    return Step::Closed(socket);
+                }
+                Some(stop) => match Box::pin(self.ask_again(stop)).await {
+                    Some(step) => return step,
+                    None => continue,
+                },
+                None => tokio::select! {
+                    () = more => {}
+                    () = sleep_until(self.still.min(self.leave.1)) => {}
+                    () = server.leaving().cancelled() => {}
+                },
+            }
+        }
+    }
+
+    /// Asks its question again; says what its client is told of that, if anything.
+    async fn ask_again(&mut self, why: Stop) -> Option<Step> {
+        let after = (why == Stop::Recheck).then(|| self.place());
+        let turn = self.kept.server.followed.again.acquire().await;
+        let asked = ask(&self.kept, &self.feed, after).await;
+        drop(turn);
+        let Allowed { answer, follower, leave } = match asked.map_err(|result| *result) {
+            Ok(allowed) => allowed,
+            Err(result) if passes(&result) => {
+                sleep(ASK_AGAIN_AFTER).await;
+                return None;
+            }
+            Err(Err(problem)) if problem.code == Code::UnknownWorkload => return Some(Step::End(End::Away)),
+            Err(_) => return Some(Step::End(End::Refused)),
+        };
+        (self.leave, self.held) = (leave, None);
+        if after != Some(follower.place()) {
+            self.follower = follower;
+            return Some(Step::State(self.place(), answer.said.map(|reply| reply.body).unwrap_or_default()));
+        }
+        if follower.topics() != self.follower.topics() {
+            // The answer is of a later place than the follower's.
+            self.held = Some(Stop::Gap);
+        }
+        None
+    }
+}
+
+fn is_away(server: &NodeServer) -> bool {
+    server.is_ending() || server.followed.is_cut_off.load(Ordering::Relaxed)
+}
+
+async fn ask(kept: &Kept, feed: &Feed, after: Option<EventId>) -> Result<Allowed, NotFollowed> {
+    let (view, hinted) = (kept.server.fabric.view(), feed.chain().hinted());
+    let question = Question::Follower { node: view.this_node, after };
+    let result = kept.call(Errand::Question(Arc::new(question)), None).await;
+    let reply = result.as_ref().ok().and_then(|answer| answer.said.as_ref().ok());
+    let Some(reply) = reply.filter(|reply| (200..300).contains(&reply.status)) else {
+        return Err(Box::new(result));
+    };
+    let place = reply.header(PLACE_HEADER).and_then(|place| place.parse().ok());
+    let Some((topics, place)) = reply.header(FEED_HEADER).map(Topics::of).zip(place) else {
+        let words = format!(
+            "the answer of {:?} lets nobody follow: it needs the header {FEED_HEADER}, with topics or *",
+            kept.target.called()
+        );
+        return Err(Box::new(Err(Problem::new(Code::BadRequest, words))));
+    };
+    let answer = result.map_err(|problem| Box::new(Err(problem)))?;
+    *feed.shard() = Some(answer.place.shard);
+    let leave = (view.standing(&kept.target.workload), Instant::now() + kept.leave());
+    Ok(Allowed { answer, follower: Follower::new(place, topics, hinted), leave })
+}
