@@ -20,11 +20,13 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 #: The world of a module, by the name that it must have.
 WORLDS = {"Handler": "shard-handler", "IncomingHandler": "http-proxy"}
+#: The modules of both packages whose interfaces not every world has.
+APART = ["timers", "messages", "expiry", "erasure", "questions", "feed"]
 #: What is behind the name of a world, in this order, for modules that import any of these.
 MORE = {
-    "shard-handler": {"-timed": {f"shardloom_guest.{name}" for name in ["timers", "messages", "expiry", "erasure"]}},
+    "shard-handler": {"-timed": {f"shardloom_guest.{name}" for name in APART}},
     "http-proxy": {
-        "-placed": {f"shardloom_http.{name}" for name in ["where", "timers", "messages", "expiry", "erasure"]},
+        "-placed": {f"shardloom_http.{name}" for name in ["where", *APART]},
         "-sending": {"shardloom_http.fetch"},
     },
 }

@@ -1,4 +1,4 @@
-"""Who has sent a message, as the host tells the call that gets it."""
+"""Whose message, question or socket a call is, as the host tells it."""
 
 from __future__ import annotations
 
@@ -19,9 +19,34 @@ class Sender:
 
     @staticmethod
     def of(header: str | None) -> Sender | None:
-        """Reads the header; None for a timer, and for a client, who has none."""
+        """Reads the header; None for any other call, that of a socket's message included."""
         match (header or "").split(" "):
             case ["message", workload, key]:
                 return Sender(workload, unquote(key))
             case _:
                 return None
+
+
+@dataclass(frozen=True)
+class Asker:
+    """Whose handler asks a question. It has neither a workload nor a key where an admin asks all objects."""
+
+    workload: str | None
+    key: str | None
+
+    @staticmethod
+    def of(header: str | None) -> Asker | None:
+        """Reads the header; None for any other call, a client's question included."""
+        match (header or "").split(" "):
+            case ["question", workload, key]:
+                return Asker(workload, unquote(key))
+            case ["question"]:
+                return Asker(None, None)
+            case _:
+                return None
+
+
+def socket_of(header: str | None) -> str | None:
+    """The id of the socket that the header names."""
+    kind, _, socket = (header or "").partition(" ")
+    return socket if kind == "socket" else None

@@ -12,7 +12,8 @@ Of a component of wasi:http, import the module that has `IncomingHandler`, and a
 The clock stands still but for `world.advance(seconds)`, which makes the calls that become due meanwhile, and
 removes the values that expire.
 Messages wait for `world.deliver()`, which makes their calls.
-Other hosts answer what `world.answers(url, ...)` has said.
+Other hosts answer what `world.answers(url, ...)` has said, and other workloads what `world.answers_of(workload, ...)` has.
+`world.told()` tells what followers have got.
 
 The state is kept by `shardloom world`, by the rules of a cluster and what the project's shardloom.toml says.
 """
@@ -20,7 +21,7 @@ The state is kept by `shardloom world`, by the rules of a cluster and what the p
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
@@ -33,14 +34,16 @@ import shardloom_testing_imports as imports
 from shardloom_sender import HEADER, Sender
 from shardloom_testing_fetch import Answer, Fetched
 from shardloom_testing_http import Err, Response, Values
-from shardloom_testing_imports import Caller, Host, Level, Place, Reply, Request
-from shardloom_testing_pipe import Value, pipe, text
+from shardloom_testing_imports import Host, Level, Place, Reply, Request, UnderWay
+from shardloom_testing_pipe import Declined, Value, pipe, text
+from shardloom_testing_questions import CODES, Asked, NoAnswer, answer_of
+from shardloom_text import bytes_of
 from shardloom_top import unwatched
 
 if TYPE_CHECKING:
     from shardloom_timers import Timer
 
-__all__ = ["Level", "Message", "Place", "Refused", "Reply", "Response", "World", "world"]
+__all__ = ["Asked", "Level", "Message", "Place", "Refused", "Reply", "Response", "Told", "World", "world"]
 
 #: The most calls that one `deliver` makes: messages that always send others would keep a test from ending.
 CALLS_MAX = 10_000
@@ -69,6 +72,18 @@ class Message:
     #: What the call brings.
     body: bytes
     sender: Sender
+
+
+@dataclass(frozen=True)
+class Told:
+    """What the followers of an object were told."""
+
+    key: str
+    #: `event`, `hint` or `recheck`.
+    kind: str
+    topic: str
+    #: Empty for `recheck`.
+    data: str
 
 
 @dataclass
@@ -104,6 +119,11 @@ class World(Host):
         self._ask_by_name("begin", key, method)
         return self._handle(handler, Request(key, method, headers or [], body.encode() if isinstance(body, str) else body))
 
+    def ask(self, handler: type, key: str, method: str = "", headers: list[tuple[str, str]] | None = None) -> Reply:
+        """Puts a question, as a client's GET does. A refusal is raised as Refused, and a handler that writes fails the test."""
+        self._ask_by_name("question", key, method)
+        return self._handle(handler, Request(key, method, headers or [], b""))
+
     def _handle(self, handler: type, request: Request) -> Reply:
         def carry_out(key: str, method: str, body: bytes, sender: str) -> Reply | Refused:
             try:
@@ -111,7 +131,14 @@ class World(Host):
             except Refused as refused:
                 return refused
 
-        with self._turn(request.key, carry_out) as turn:
+        def answer(key: str, method: str, body: bytes, asker: str) -> bytes | NoAnswer:
+            try:
+                reply = carry_out(key, method, body, asker)
+            except Exception as error:
+                return NoAnswer("failed", str(error))
+            return NoAnswer("declined", reply.text) if isinstance(reply, Refused) else answer_of(reply.body)
+
+        with self._turn(UnderWay(request.key, carry_out, answer)) as turn:
             try:
                 reply: Reply = handler().handle(request)
                 turn.end = "done"
@@ -132,17 +159,19 @@ class World(Host):
         key: str | None = None,
         stream: bool = False,
         parts_max: int | None = None,
+        question: bool = False,
     ) -> Response:
         """Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written.
 
         Its timers are those of the key, and its messages come from there: the first part of the path, unless another is named.
         With `stream` it is as after `deploy --stream`: the state is closed once the response begins. A body may come in parts, and
-        `parts` of the response has those that were sent; after `parts_max` of them the caller hangs up.
+        `parts` of the response has those that were sent; after `parts_max` of them the caller hangs up. In a `question` a handler
+        that writes fails the test.
         """
         if key is None:
             key = unquote([*target.partition("?")[0].split("/"), ""][1])
         incoming = http.IncomingRequest(_pairs(headers), iter(_parts(body)), method, target, tls)
-        self._ask_by_name("begin", key, method)
+        self._ask_by_name("question" if question else "begin", key, method)
         return self._answer(handler, key, incoming, 500, stream, parts_max)
 
     def _answer(
@@ -155,15 +184,23 @@ class World(Host):
         parts_max: int | None = None,
     ) -> Response:
         def carry_out(key: str, method: str, body: bytes, sender: str) -> Response:
-            path = method if method.startswith("/") else f"/{method}"
-            request = http.IncomingRequest([(HEADER, sender)], iter([body]), "POST", path, tls=False)
-            return self._answer(handler, key, request, kept_below=400)
+            return self._answer(handler, key, _incoming("POST", method, body, sender), kept_below=400)
+
+        def answer(key: str, method: str, body: bytes, asker: str) -> bytes | NoAnswer:
+            self.hosts.closed = True
+            try:
+                response = self._answer(handler, key, _incoming("GET", method, body, asker), kept_below=500)
+            except Exception as error:
+                return NoAnswer("failed", str(error))
+            finally:
+                self.hosts.closed = False
+            return answer_of(response.body, response.status)
 
         def end_by(status: int) -> str:
             return "done" if status < kept_below else "refused" if status < 500 else "failed"
 
         self.buckets.full = self.full
-        with self._turn(key, carry_out) as turn:
+        with self._turn(UnderWay(key, carry_out, answer)) as turn:
 
             def begin(response: Response) -> None:
                 if stream:
@@ -243,18 +280,48 @@ class World(Host):
         """The requests that were sent to other hosts, in their order: `method`, `url`, `headers` and `body` of each."""
         return list(self.hosts.fetched)
 
+    def answers_of(self, workload: str, key: str, method: str, body: str | bytes = b"", error: str | None = None) -> None:
+        """Says what an object of another workload answers to a method, until it is said again. Any other question fails the test.
+
+        With an `error`, which is `invalid`, `refused`, `declined` or `failed`, there is no answer, and the body is its words.
+        """
+        if error not in (None, *CODES):
+            raise ValueError(f"the error of a question is one of {', '.join(CODES)}")
+        said = bytes_of(body)
+        self.workloads.answers[workload, key, method] = NoAnswer(error, said.decode()) if error else answer_of(said)
+
+    def asked(self) -> list[Asked]:
+        """The questions that other workloads have got, in their order."""
+        return list(self.workloads.asked)
+
+    def told(self) -> list[Told]:
+        """What calls have published, hinted and rechecked since the last `told`, in its order."""
+        return [Told(*map(text, row)) for row in pipe.rows(4, "told")]
+
     @contextmanager
-    def _turn(self, key: str, carry_out: Caller) -> Iterator[Turn]:
-        """A call that has begun; the calls of its timers and messages are made by `carry_out`."""
-        turn = Turn()
-        self._under_way = key, carry_out
+    def _turn(self, under_way: UnderWay) -> Iterator[Turn]:
+        """A call that has begun, or a question within one."""
+        turn, asking, closed = Turn(), self._under_way, self.buckets.closed
+        self._under_way, self.buckets.closed = under_way, False
         try:
-            with unwatched(), clock.showing(self._now()), guest.calling(self.config):
+            with ExitStack() as as_on_a_node:
+                if asking is None:
+                    for part in [unwatched(), clock.showing(self._now()), guest.calling(self.config)]:
+                        as_on_a_node.enter_context(part)
                 yield turn
         finally:
-            self._under_way = None
-            self.buckets.closed = False
+            self._under_way, self.buckets.closed = asking, closed
+            self._end(turn)
+
+    def _end(self, turn: Turn) -> None:
+        if self._under_way is None and (unforeseen := self.workloads.unforeseen):
+            self.workloads.unforeseen = None
+            pipe.ask("end", "raised")
+            raise unforeseen
+        try:
             pipe.ask("end", turn.end)
+        except Declined as declined:
+            raise AssertionError(declined.words) from None
 
     def _carry_out(self, call: list[bytes | None], timer: str | None) -> Any:
         key, method, body, sender = call
@@ -267,6 +334,12 @@ class World(Host):
 
     def _now(self) -> int:
         return int(text(pipe.ask("now")[0]))
+
+
+def _incoming(verb: str, method: str, body: bytes, sender: str) -> http.IncomingRequest:
+    """The request that a timer, a message or a handler's question is to a component of wasi:http."""
+    path = method if method.startswith("/") else f"/{method}"
+    return http.IncomingRequest([(HEADER, sender)], iter([body]), verb, path, tls=False)
 
 
 def _pairs(headers: dict[str, str] | list[tuple[str, str]] | None) -> list[tuple[str, str]]:

@@ -49,6 +49,8 @@ class Hosts:
 
     answers: dict[str, Answer] = field(default_factory=dict)
     fetched: list[Fetched] = field(default_factory=list)
+    #: Whether all requests are denied, as they are in the question of a handler.
+    closed: bool = False
 
     def handle(self, request: OutgoingRequest, _: RequestOptions | None) -> FutureIncomingResponse:
         """As the bindings have it."""
@@ -56,6 +58,8 @@ class Hosts:
 
     def answer(self, request: OutgoingRequest) -> Ok | Err:
         """Keeps the request, which has its body by now, and gives what there is for its address."""
+        if self.closed:
+            return Err(error_code("HTTP-request-denied"))
         sent = request.fetched()
         self.fetched.append(sent)
         answer = self.answers.get(sent.url)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from contextvars import Context
 from dataclasses import dataclass, field
 from enum import Enum
 from types import ModuleType
@@ -14,6 +15,7 @@ import shardloom_testing_http as http
 from shardloom_testing_fetch import Hosts
 from shardloom_testing_http import Buckets, Err, Ok
 from shardloom_testing_pipe import Declined, Value, pipe, text
+from shardloom_testing_questions import CODES, Asked, NoAnswer, Workloads
 
 
 @dataclass
@@ -105,9 +107,22 @@ QUOTA_EXCEEDED = type("StoreError_QuotaExceeded", (Bare,), {})
 CLOSED = type("StoreError_Closed", (Bare,), {})
 NOT_GRANTED = type("MessageError_Refused", (Case,), {"__match_args__": ("value",)})
 INVALID = type("Error_Invalid", (Case,), {"__match_args__": ("value",)})
+ASK_ERRORS = {code: type(f"AskError_{code.capitalize()}", (Case,), {}) for code in CODES}
+FEED_ERRORS = {"invalid": INVALID, "too-large": TOO_LARGE, "refused": NOT_GRANTED}
 
 #: Makes the call of a timer or a message: for a key, with a method, a body, and what the header says of who calls.
 Caller = Callable[[str, str, bytes, str], Any]
+
+
+@dataclass(frozen=True)
+class UnderWay:
+    """A call that has begun."""
+
+    key: str
+    #: Has its handler carry out a timer or a message.
+    carry_out: Caller
+    #: Has its handler answer a question.
+    answer: Callable[[str, str, bytes, str], bytes | NoAnswer]
 
 
 @dataclass
@@ -123,8 +138,8 @@ class Host:
     #: The state of a component of wasi:http.
     buckets: Buckets = field(default_factory=Buckets)
     hosts: Hosts = field(default_factory=Hosts)
-    #: The key of the call under way, and how its handler is called.
-    _under_way: tuple[str, Caller] | None = None
+    workloads: Workloads = field(default_factory=Workloads)
+    _under_way: UnderWay | None = None
     #: The handlers that have set timers, by key and name, and that have sent messages, by the key that they are for.
     _callers: dict[tuple[str, str | None], Caller] = field(default_factory=dict)
 
@@ -148,12 +163,34 @@ class Host:
     def _write_timer(self, word: str, name: str, *values: Value) -> None:
         self._change(word, name, *values)
         if self._under_way:
-            self._callers[self._under_way[0], name] = self._under_way[1]
+            self._callers[self._under_way.key, name] = self._under_way.carry_out
 
     def _send(self, workload: str | None, key: str, method: str, body: bytes) -> None:
         self._change("send", workload, key, method, _bytes(body))
         if self._under_way and workload in (None, self.place.workload):
-            self._callers[key, None] = self._under_way[1]
+            self._callers[key, None] = self._under_way.carry_out
+
+    def _ask(self, workload: str | None, key: str, method: str, body: bytes) -> bytes:
+        try:
+            asker = pipe.ask("ask", workload, key, method, _bytes(body))
+        except Declined as declined:
+            raise Err(ASK_ERRORS[declined.case](declined.words)) from None
+        if asker and self._under_way:
+            # Frameworks keep their request in variables of the context. On a node a question has an instance of its own.
+            answer = Context().run(self._under_way.answer, key, method, body, text(asker[0]))
+        else:
+            answer = self.workloads.answer(Asked(workload or self.place.workload, key, method, body))
+        if isinstance(answer, NoAnswer):
+            raise Err(ASK_ERRORS[answer.code](answer.words))
+        return answer
+
+    def _tell(self, word: str, *values: str) -> None:
+        if self.buckets.closed:
+            raise Err(FEED_ERRORS["refused"]("the response has begun"))
+        try:
+            pipe.ask(word, *values)
+        except Declined as declined:
+            raise Err(FEED_ERRORS[declined.case](declined.words)) from None
 
 
 def timers(key: str | None, after: str | None, limit: int) -> list[Timer]:
@@ -224,6 +261,20 @@ def install(world: Host) -> None:
         set=lambda bucket, key, value, after: world._change("set-for", bucket, _bytes(key), _bytes(value), after),
     )
     erasure = _module("wit_world.imports.erasure", erase=lambda: world._change("erase"))
+    questions = _module(
+        "wit_world.imports.questions",
+        ask=lambda workload, key, method, body: world._ask(workload, key, method, body),
+        **{case.__name__: case for case in ASK_ERRORS.values()},
+    )
+    feed = _module(
+        "wit_world.imports.feed",
+        publish=lambda topic, data: world._tell("publish", topic, data),
+        hint=lambda topic, data: world._tell("hint", topic, data),
+        recheck=lambda topic: world._tell("recheck", topic),
+        FeedError_Invalid=INVALID,
+        FeedError_TooLarge=TOO_LARGE,
+        FeedError_Refused=NOT_GRANTED,
+    )
     info = _module("wit_world.imports.shard_info", Place=Place, current=lambda: world.place)
     logging = _module("wit_world.imports.logging", Level=Level, log=lambda *line: world.logged.append(line))
     settings = _module("wit_world.imports.wasi_config_store", get=lambda key: world.config.get(key))
@@ -235,6 +286,8 @@ def install(world: Host) -> None:
         messages=messages,
         expiry=expiry,
         erasure=erasure,
+        questions=questions,
+        feed=feed,
         shard_info=info,
         logging=logging,
         wasi_config_store=settings,

@@ -12,11 +12,13 @@ from shardloom_guest import (
     Reply,
     Request,
     config,
+    feed,
     json_reply,
     log,
     messages,
     methods,
     place,
+    questions,
     reply,
     state,
     timers,
@@ -96,6 +98,25 @@ def send(request: Request) -> None:
     messages.send(f"{request.key}-sent", "put", request.body)
 
 
+def ask(request: Request) -> bytes:
+    try:
+        return questions.ask(request.text(), "get")
+    except questions.AskError as error:
+        raise Failed(f"{error.code}: {error.words}") from None
+
+
+def view(request: Request) -> Reply:
+    return reply(state.get(request.key) or b"", {"shardloom-feed": "*"})
+
+
+def publish(request: Request) -> None:
+    data = request.text()
+    feed.hint("soon", data)
+    state.set(request.key, data)
+    feed.publish("put", data)
+    feed.recheck("*")
+
+
 def log_body(request: Request) -> None:
     log.info(request.text(), "conformance")
 
@@ -144,6 +165,9 @@ Handler = methods(
         "cancel": cancel,
         "erase": lambda _: erase(),
         "send": send,
+        "ask": ask,
+        "view": view,
+        "publish": publish,
         "log": log_body,
         "trap": trap,
         "spin": spin,

@@ -5,7 +5,20 @@ import re
 from datetime import timedelta
 from urllib.parse import quote
 
-from shardloom_http import Bucket, HttpError, Request, Response, config, json_response, log, messages, serve, timers
+from shardloom_http import (
+    Bucket,
+    HttpError,
+    Request,
+    Response,
+    config,
+    feed,
+    json_response,
+    log,
+    messages,
+    questions,
+    serve,
+    timers,
+)
 from shardloom_http.erasure import erase as erase_object
 from shardloom_http.where import place
 
@@ -98,6 +111,27 @@ def send(request: Request, key: str) -> str:
     return ""
 
 
+def ask(request: Request, _: str) -> bytes:
+    other = request.text()
+    try:
+        return questions.ask(other, f"/{quote(other, safe='')}/get")
+    except questions.AskError as error:
+        raise HttpError(422, f"{error.code}: {error.words}") from None
+
+
+def view(_: Request, key: str) -> Response:
+    return Response(kept.get(key) or b"", headers={"shardloom-feed": "*"})
+
+
+def publish(request: Request, key: str) -> str:
+    data = request.text()
+    feed.hint("soon", data)
+    kept.set(key, data)
+    feed.publish("put", data)
+    feed.recheck("*")
+    return ""
+
+
 def log_body(request: Request, _: str) -> str:
     log.info(request.text(), "conformance")
     return ""
@@ -146,6 +180,9 @@ METHODS = {
     "cancel": cancel,
     "erase": erase,
     "send": send,
+    "ask": ask,
+    "view": view,
+    "publish": publish,
     "log": log_body,
     "trap": trap,
     "spin": spin,

@@ -14,7 +14,7 @@ The component's export is the name `Handler` of the module that is built. Outsid
 """
 
 import shardloom_log as log
-from shardloom_sender import Sender
+from shardloom_sender import Asker, Sender
 from shardloom_start import at_start
 
 from . import state
@@ -24,6 +24,7 @@ from .serve import methods, serve
 from .where import config, place
 
 __all__ = [
+    "Asker",
     "Conflict",
     "Failed",
     "Failure",

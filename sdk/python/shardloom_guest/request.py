@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from shardloom_sender import HEADER, Sender
+from shardloom_sender import HEADER, Asker, Sender, socket_of
 from shardloom_text import bytes_of, json_text
 
 from .failure import Invalid
@@ -37,6 +37,16 @@ class Request:
     def sender(self) -> Sender | None:
         """Who has sent this call as a message; None for any other."""
         return Sender.of(self.header(HEADER))
+
+    @property
+    def asker(self) -> Asker | None:
+        """Whose handler asks this as a question; None for any other call, a client's question included."""
+        return Asker.of(self.header(HEADER))
+
+    @property
+    def socket(self) -> str | None:
+        """The id of the socket whose message this is, or whose end it tells; None for any other call."""
+        return socket_of(self.header(HEADER))
 
     def text(self) -> str:
         """The body as text; raises Invalid where it is not UTF-8."""

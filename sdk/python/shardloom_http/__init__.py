@@ -14,7 +14,7 @@ The component's export is the name `IncomingHandler` of the module that is built
 """
 
 import shardloom_log as log
-from shardloom_sender import Sender
+from shardloom_sender import Asker, Sender
 from shardloom_start import at_start
 
 from .bucket import Bucket
@@ -25,6 +25,7 @@ from .serve import serve
 from .setting import config
 
 __all__ = [
+    "Asker",
     "Bucket",
     "HttpError",
     "Request",

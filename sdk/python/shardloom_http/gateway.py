@@ -121,6 +121,8 @@ def _environ(request: Request) -> dict[str, Any]:
         "SERVER_PROTOCOL": "HTTP/1.1",
         "REMOTE_ADDR": environ.get("HTTP_X_FORWARDED_FOR", "").partition(",")[0].strip(),
         "shardloom.sender": request.sender,
+        "shardloom.asker": request.asker,
+        "shardloom.socket": request.socket,
         "wsgi.version": (1, 0),
         "wsgi.url_scheme": scheme,
         "wsgi.input": io.BufferedReader(_Input(request.parts())),

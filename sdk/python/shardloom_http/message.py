@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-from shardloom_sender import HEADER, Sender
+from shardloom_sender import HEADER, Asker, Sender, socket_of
 from shardloom_text import bytes_of, json_text
 
 from .body import BODY, Body, Headers, Message
@@ -63,6 +63,16 @@ class Request(Message):
     def sender(self) -> Sender | None:
         """Who has sent this request as a message; None for any other."""
         return Sender.of(self.header(HEADER))
+
+    @property
+    def asker(self) -> Asker | None:
+        """Whose handler asks this as a question; None for any other request, a client's question included."""
+        return Asker.of(self.header(HEADER))
+
+    @property
+    def socket(self) -> str | None:
+        """The id of the socket whose message this is, or whose end it tells; None for any other request."""
+        return socket_of(self.header(HEADER))
 
     def text(self) -> str:
         """The body as text; raises an HttpError of 400 where it is not UTF-8."""

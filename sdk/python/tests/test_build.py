@@ -26,6 +26,15 @@ class Building(unittest.TestCase):
                 Path(project, name).write_text(source)
             self.assertEqual(world_of(Path(project, "handler.py")), "http-proxy-common-sending")
 
+    def test_a_handler_that_asks_or_tells_followers_is_of_a_world_that_can(self) -> None:
+        with tempfile.TemporaryDirectory() as project:
+            handler = Path(project, "handler.py")
+            for module in ["questions", "feed"]:
+                handler.write_text(f"from shardloom_guest import {module}\nHandler = None")
+                self.assertEqual(world_of(handler), "shard-handler-timed")
+                handler.write_text(f"from shardloom_http import {module}\nIncomingHandler = None")
+                self.assertEqual(world_of(handler), "http-proxy-placed")
+
     def test_a_package_with_a_compiled_part_is_named_where_a_build_fails_for_it(self) -> None:
         with tempfile.TemporaryDirectory() as venv:
             package = Path(venv, "lib/python3/site-packages/word_core")

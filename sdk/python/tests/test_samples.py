@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from shardloom_testing import Refused, world
+from shardloom_testing import Refused, Told, world
 
 SDK = Path(__file__).resolve().parent.parent
 
@@ -52,6 +52,16 @@ class Samples(unittest.TestCase):
         world.advance(1)
         self.assertEqual(world.rows, {})
         self.assertEqual(world.call(handler, "session", "user").body, b"nobody")
+
+    def test_a_bid_is_checked_and_published_in_the_readmes_sample(self) -> None:
+        handler = handler_of(shown_in("Questions and feeds"), "Handler")
+        world.answers_of("accounts", "ada", "name", "Ada")
+        world.answers_of("accounts", "eve", "name", error="declined")
+        world.call(handler, "vase", "bid", "ada")
+        with self.assertRaisesRegex(Refused, "invalid: there is no such account"):
+            world.call(handler, "vase", "bid", "eve")
+        self.assertEqual(world.told(), [Told("vase", "event", "bid", "Ada")])
+        self.assertEqual(world.ask(handler, "vase", "view").body, b"Ada")
 
     def test_an_account_pays_into_another_in_the_readmes_sample(self) -> None:
         handler = handler_of(shown_in("Messages"), "Handler")
