@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::Reply;
 
-use super::LOG_MAX;
 use super::style::{Refusal, Style};
+use super::{LOG_MAX, live};
 
 /// The deployed handler.
 pub(super) struct Talk<'a> {
@@ -30,7 +30,7 @@ pub(super) struct Case {
 const FIRES_WITHIN: Duration = Duration::from_secs(30);
 
 /// All of them, in the order in which they are run.
-pub(super) const CASES: [Case; 21] = [
+pub(super) const CASES: [Case; 24] = [
     Case { name: "echo", check: echo },
     Case { name: "state", check: state },
     Case { name: "unicode keys", check: unicode_keys },
@@ -47,6 +47,9 @@ pub(super) const CASES: [Case; 21] = [
     Case { name: "timers", check: timers },
     Case { name: "calendar", check: calendar },
     Case { name: "messages", check: messages },
+    Case { name: "handlers ask", check: live::handlers_ask },
+    Case { name: "clients ask", check: live::clients_ask },
+    Case { name: "feed", check: live::feed },
     Case { name: "log", check: log },
     Case { name: "idempotency key", check: idempotency_key },
     Case { name: "trap", check: trap },
@@ -55,6 +58,11 @@ pub(super) const CASES: [Case; 21] = [
 ];
 
 impl Talk<'_> {
+    /// The same with the workload whose keys have state of their own.
+    pub(super) fn of_objects(&self) -> Self {
+        Talk { workload: self.objects.clone(), objects: String::new(), ..*self }
+    }
+
     fn ask(&self, key: &str, method: &str, body: &[u8]) -> Result<Reply> {
         self.ask_with(key, method, body, &[])
     }
@@ -64,13 +72,20 @@ impl Talk<'_> {
         headers.iter().fold(ask, |ask, (name, value)| ask.header(name, value)).send()
     }
 
-    fn says(&self, key: &str, method: &str, body: &str, expected: &str) -> Result<()> {
+    pub(super) fn says(&self, key: &str, method: &str, body: &str, expected: &str) -> Result<()> {
         let reply = self.ask(key, method, body.as_bytes())?.good()?;
         ensure!(reply.text() == expected, "{method} answered {:?} instead of {expected:?}", reply.text());
         Ok(())
     }
 
-    fn refuses(&self, key: &str, method: &str, body: &str, kind: Refusal, words: &str) -> Result<()> {
+    pub(super) fn refuses(
+        &self,
+        key: &str,
+        method: &str,
+        body: &str,
+        kind: Refusal,
+        words: &str,
+    ) -> Result<()> {
         let reply = self.ask(key, method, body.as_bytes())?;
         self.style.check_refusal(&reply, kind, words).with_context(|| method.to_owned())
     }
@@ -138,7 +153,7 @@ fn scan(talk: &Talk<'_>) -> Result<()> {
 /// Keys that have state of their own see nothing of each other, though all of them are on one shard.
 fn objects(talk: &Talk<'_>) -> Result<()> {
     const TENANTS: usize = 50;
-    let own = Talk { workload: talk.objects.clone(), objects: String::new(), ..*talk };
+    let own = talk.of_objects();
     let tenants: Vec<String> = (0..TENANTS).map(|number| format!("tenant{number}")).collect();
     for tenant in &tenants {
         own.says(tenant, "put", &format!("of {tenant}"), "")?;
@@ -155,7 +170,7 @@ fn erasure(talk: &Talk<'_>) -> Result<()> {
     let refused = talk.ask("leaving", "erase", b"")?;
     let (status, words) = (refused.status, refused.text());
     ensure!(status >= 400 && words.contains("state-scope object"), "of a shard it got {status} {words:?}");
-    let own = Talk { workload: talk.objects.clone(), objects: String::new(), ..*talk };
+    let own = talk.of_objects();
     for key in ["leaving", "staying"] {
         own.says(key, "put", "kept", "")?;
         own.says(key, "later", "600000", "")?;
@@ -308,7 +323,9 @@ fn trap(talk: &Talk<'_>) -> Result<()> {
     talk.cluster.wait("the exception in the logs", LOG_MAX, |cluster| {
         let shown = cluster.cli(&["logs", &talk.workload])?;
         let has_place = [".rs:", ".ts:", ".py:", ".go:"].iter().any(|end| shown.contains(end));
-        ensure!(shown.matches("as asked").count() == 1 && has_place, "{shown}");
+        // The host says of a question that writes that it "was asked".
+        let times = shown.replace("was asked", "").matches("as asked").count();
+        ensure!(times == 1 && has_place, "{shown}");
         Ok(())
     })
 }

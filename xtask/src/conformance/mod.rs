@@ -4,7 +4,9 @@
 //! installs them; one that is there and cannot be built is a failure.
 
 mod cases;
+mod follower;
 mod languages;
+mod live;
 mod style;
 
 use std::path::PathBuf;
@@ -99,6 +101,9 @@ fn hold(built: &[Guest]) -> Result<()> {
             let mut deploy = vec!["deploy", &component, "--name", name, "--config", "greeting=hello"];
             deploy.extend(["--state-scope", scope]);
             deploy.extend(style.deploy());
+            if scope == "object" {
+                deploy.extend(style.read_only());
+            }
             cluster.cli(&deploy).with_context(|| format!("{name}: deploy"))?;
         }
         let talk = Talk { cluster: &cluster, workload, objects, style: *style };

@@ -41,6 +41,14 @@ impl Style {
         }
     }
 
+    /// What the deploy needs so that a client's `GET` is a question. It takes state that belongs to objects.
+    pub(super) fn read_only(self) -> &'static [&'static str] {
+        match self {
+            Style::ShardHandler => &[],
+            Style::Http => &["--read-only", "GET"],
+        }
+    }
+
     pub(super) fn path(self, workload: &str, key: &str, method: &str) -> String {
         match self {
             Style::ShardHandler => call_path(workload, key, method),
