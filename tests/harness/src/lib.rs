@@ -15,6 +15,7 @@
 //! - [`shared`]: objects that all clients write and read, judged by their histories.
 //! - [`bank`]: money that is moved, and the books of it.
 //! - [`stored`]: messages and timers, each of which counts once; `payments`: their books.
+//! - [`live`]: followers and sockets, which get each event once.
 //! - [`proxy`]: nginx, HAProxy and Caddy.
 //! - [`random`]: chance from a seed.
 //! - [`raw`]: bytes on a socket, for requests that no proper client sends.
@@ -48,6 +49,7 @@ pub mod fault;
 pub mod fullness;
 pub mod history;
 pub mod http;
+pub mod live;
 pub mod load;
 pub mod means;
 mod metrics;

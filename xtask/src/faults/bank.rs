@@ -1,4 +1,4 @@
-//! Money that is moved through many faults in a row, while shards move from node to node.
+//! Money that is moved through many faults in a row, while shards move from node to node and rooms are followed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use shardloom_harness::bank::{BankLoad, WORKLOAD};
 use shardloom_harness::cluster::Cluster;
+use shardloom_harness::live::LiveLoad;
 use shardloom_harness::random::Random;
 use shardloom_harness::until;
 
@@ -29,6 +30,7 @@ pub(super) fn run(mut cluster: Cluster, faults: usize, clients: usize, seed: u64
     // So many outages in a few minutes would have every node quarantined.
     cluster.cli(&["settings", "set", "flap_limit=0"])?;
     cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
+    cluster.wait("the workload with feeds", SERVED_MAX, LiveLoad::deploy)?;
     let seen = through(&mut cluster, faults, clients, seed);
     seen.map_err(|error| {
         eprintln!("{}", cluster.logs());
@@ -40,18 +42,21 @@ fn through(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64) -> R
     let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
     let load = BankLoad { nodes, clients, seed, name: format!("bank-{seed}"), made: AtomicU64::new(0) };
     let operator = Operator::new(cluster, seed);
-    let (drains, books) = load.during(|| {
+    let live = LiveLoad::new(cluster, &load.name, seed)?;
+    let act = || {
         let done = AtomicBool::new(false);
         let drains = thread::scope(|scope| {
             let moves = scope.spawn(|| operator.drain_on(&done));
             let hurt = hurt(cluster, faults, &load, seed);
+            live.note_healing();
             done.store(true, Ordering::Relaxed);
             let drains = moves.join().map_err(|_| anyhow!("who moves the shards panicked"))?;
             hurt.and(Ok(drains?.drains))
         })?;
         whole(cluster)?;
         Ok(drains)
-    })?;
+    };
+    let ((drains, books), followed) = live.during(|| load.during(act))?;
     eprintln!(
         "bank: {faults} faults, {drains} drains; {} transfers, {} of them answered from an earlier attempt; {} attempts made again; \
          accounts added up {} times",
@@ -61,6 +66,7 @@ fn through(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64) -> R
     let mut outcome = Outcome::of(Kind::Bank);
     outcome.calls = books.transfers + books.checks;
     outcome.writes = books.transfers;
+    outcome.followed = Some(followed);
     outcome.gaps.push(books.gap());
     outcome.slowest.push(books.slowest);
     Ok(outcome)

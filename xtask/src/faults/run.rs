@@ -1,5 +1,5 @@
 //! One fault under load: counters that each client has for itself, whose every answer is known at once, and objects that all clients share, whose
-//! histories are judged in the end; and messages and timers, each of which must count once.
+//! histories are judged in the end; and messages and timers, each of which must count once; and rooms with followers and sockets.
 
 use std::sync::atomic::AtomicU64;
 use std::thread;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::Cluster;
+use shardloom_harness::live::{Followed, LiveLoad};
 use shardloom_harness::load::{Load, Tally};
 use shardloom_harness::shared::record::Figures;
 use shardloom_harness::shared::{Record, SharedLoad};
@@ -47,6 +48,8 @@ pub(super) struct Seen {
     pub(super) record: Record,
     pub(super) figures: Figures,
     pub(super) carried: Carried,
+    /// Nothing where the nodes begin on an older build.
+    pub(super) followed: Option<Followed>,
     /// What was done to the nodes, where the kind does not say.
     pub(super) done: String,
     /// What others have done meanwhile.
@@ -60,7 +63,8 @@ pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
     }
     // Refused until the leader has raised the level of formats, some seconds after the start.
     cluster.wait("the workloads deployed", BACK_MAX, SharedLoad::deploy)?;
-    cluster.wait("those with messages and timers", BACK_MAX, StoredLoad::deploy)
+    cluster.wait("those with messages and timers", BACK_MAX, StoredLoad::deploy)?;
+    cluster.wait("the one with feeds", BACK_MAX, LiveLoad::deploy)
 }
 
 /// Has nobody quarantined for what is done to it again and again, and no shard rest where a weigher has put it.
@@ -95,9 +99,10 @@ impl Run {
         let own = Load::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
         let clients = self.clients;
         let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-        // An older build may know neither messages nor timers.
+        // An older build may know neither messages nor timers nor feeds.
         let stored = StoredLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
         let stored = Some(stored).filter(|_| !self.upgraded);
+        let live = (!self.upgraded).then(|| LiveLoad::new(cluster, &name, self.seed)).transpose()?;
         let shared = SharedLoad { steady, hurt, clients, seed: self.seed, name, made: AtomicU64::new(0) };
         let mut done = String::new();
         let staff = self.operated.then(|| Staff::new(cluster, self.kind, self.seed)).transpose()?;
@@ -115,6 +120,7 @@ impl Run {
                             victims.iter().for_each(|victim| cluster.node_mut(*victim).binary = None);
                         }
                         done = self.kind.inflict(cluster, &victims, self.seed)?;
+                        live.iter().for_each(LiveLoad::note_healing);
                         thread::sleep(AFTER);
                         if let Some(victim) = victims.first().filter(|_| self.operated) {
                             done += &members::change(cluster, *victim, self.seed)?;
@@ -136,14 +142,23 @@ impl Run {
                 })
             })
         };
-        let seen = match stored {
+        let load = || match stored {
             Some(stored) => stored.during(load),
             None => load().map(|seen| (seen, Carried::default())),
         };
-        let (((operated, record), tally), carried) = seen.with_context(|| done.clone())?;
+        let seen = beside(live.as_ref(), load);
+        let ((((operated, record), tally), carried), followed) = seen.with_context(|| done.clone())?;
         let figures = record.figures();
         ensure!(tally.writes > 0 && figures.writes > 0, "the load wrote nothing");
-        Ok(Seen { tally, record, figures, carried, done, operated })
+        Ok(Seen { tally, record, figures, carried, followed, done, operated })
+    }
+}
+
+/// Has rooms followed while `act` runs, if there are any.
+fn beside<T>(live: Option<&LiveLoad>, act: impl FnOnce() -> Result<T>) -> Result<(T, Option<Followed>)> {
+    match live {
+        Some(live) => live.during(act).map(|(acted, followed)| (acted, Some(followed))),
+        None => Ok((act()?, None)),
     }
 }
 
@@ -188,9 +203,10 @@ impl Seen {
         let Figures { operations, writes, pending, keys, gap } = self.figures;
         let Carried { payments, lines, runs } = self.carried;
         let operated = self.operated.map(|done| done.to_string()).unwrap_or_default();
+        let followed = self.followed.map(|followed| format!("{followed}; ")).unwrap_or_default();
         format!(
             "own {} calls, {} of them writes; shared {operations} operations, {writes} of them writes, on {keys} keys, {pending} pending, {} replayed; \
-             {} messages and {runs} runs of timers, each once; gap {gap:.3?}, slowest {:.3?}; {} {operated}",
+             {} messages and {runs} runs of timers, each once; {followed}gap {gap:.3?}, slowest {:.3?}; {} {operated}",
             self.tally.calls,
             self.tally.writes,
             self.record.replayed,

@@ -6,6 +6,7 @@ use std::thread;
 
 use anyhow::{Result, anyhow};
 use shardloom_harness::cluster::Cluster;
+use shardloom_harness::live;
 use shardloom_harness::shared::SharedLoad;
 use shardloom_harness::stored::StoredLoad;
 
@@ -44,7 +45,7 @@ impl Staff {
     /// As `act`, or somebody has found that a promise was broken.
     pub(super) fn beside(self, act: impl FnOnce() -> Result<()>) -> Result<Done> {
         let Staff { operator, terminals } = self;
-        let workloads = [&SharedLoad::WORKLOADS[..], &StoredLoad::WORKLOADS].concat();
+        let workloads = [&SharedLoad::WORKLOADS[..], &StoredLoad::WORKLOADS, &[live::WORKLOAD]].concat();
         let end = &AtomicBool::new(false);
         thread::scope(|scope| {
             let work = scope.spawn(|| operator.work_on(&workloads, end));
