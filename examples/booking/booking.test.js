@@ -156,6 +156,50 @@ test("what is for timers and rooms alone is refused to people", async () => {
   assert.deepEqual(await states(), ["ada confirmed"]);
 });
 
+/** What followers were told since the last look, by key. */
+async function told() {
+  await world.deliver();
+  return world.told().map(({ key, topic, data }) => [key, topic, JSON.parse(data)]);
+}
+
+test("rooms, inboxes and the overview can be followed, and nothing else", async () => {
+  const topics = async (key) => new Map((await world.request(handler, "GET", `/${key}`, { question: true })).headers).get("shardloom-feed");
+  for (const key of [BLUE, "person:ada", "overview"]) assert.equal(await topics(key), "changed", key);
+  for (const key of ["room:harbour:none", "page.js"]) assert.equal(await topics(key), undefined, key);
+});
+
+test("followers of a room get its bookings, those of the overview numbers alone, and others nothing", async () => {
+  await told();
+  await act("hold", slot("ada", 10, 12));
+  const counted = (held) => ["overview", "changed", { [BLUE]: { held, confirmed: 0 } }];
+  assert.deepEqual(await told(), [[BLUE, "changed", await read(BLUE)], counted(1)]);
+  await act("hold", slot("bob", 10, 12));
+  assert.deepEqual(await told(), []);
+  await world.advance(10 * MINUTE);
+  assert.deepEqual(await told(), [[BLUE, "changed", []], counted(0)]);
+});
+
+test("a reminder is told to the followers of its inbox, and of no other", async () => {
+  await book(slot("ada", 10, 12));
+  await world.advance(9 * HOUR);
+  const inboxes = (await told()).filter(([key]) => key.startsWith("person:"));
+  assert.deepEqual(inboxes, [["person:ada", "changed", await read("person:ada")]]);
+});
+
+test("the bookings of a full room fit into an event", async () => {
+  for (let hour = 1; hour <= 300; hour += 1) await book(slot("x".repeat(40), hour, hour + 1));
+  assert.equal((await act("hold", slot("ada", 400, 401))).status, 409);
+});
+
+test("a socket, which a follower may open, can do no more than a person", async () => {
+  const booked = slot("ada", 10, 12);
+  await book(booked);
+  const message = { body: JSON.stringify(booked), headers: { "shardloom-from": "socket 1f" } };
+  for (const [path, status] of [[`/${BLUE}/expire`, 404], ["/person:ada", 403], ["/overview", 403]]) {
+    assert.equal((await world.request(handler, "POST", path, message)).status, status, path);
+  }
+});
+
 test("what is wrong is said, and changes nothing", async () => {
   for (const [wrong, status] of [
     [slot("ada", -2, -1), 400],

@@ -17,13 +17,30 @@ const BROWSER = ["--headless=new", "--disable-gpu", "--disable-quic", "--disable
 // Chromium does not start as root otherwise.
 if (process.getuid?.() === 0) BROWSER.push("--no-sandbox");
 
+/** The open feeds, each with the key that it follows. */
+const feeds = new Map();
+
+/** Carries out the messages that wait, and passes events on. */
+async function settle() {
+  await world.deliver();
+  for (const { key, topic, data } of world.told()) {
+    for (const [feed, followed] of feeds) if (followed === key) feed.write(`event: ${topic}\ndata: ${data}\n\n`);
+  }
+}
+
 /** The component, as a node serves it. */
 async function serve() {
   const server = createServer(async (request, response) => {
     const body = Buffer.concat(await request.toArray());
     const answer = await world.request(handler, request.method, request.url, { body });
-    await world.deliver();
-    response.writeHead(answer.status, Object.fromEntries(answer.headers)).end(answer.body);
+    const headers = Object.fromEntries(answer.headers);
+    if (request.headers.accept === "text/event-stream" && headers["shardloom-feed"]) {
+      response.writeHead(200, { "content-type": "text/event-stream" }).write(`event: state\ndata: ${answer.text}\n\n`);
+      feeds.set(response.on("close", () => feeds.delete(response)), request.url.slice(1));
+    } else {
+      response.writeHead(answer.status, headers).end(answer.body);
+    }
+    await settle();
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   after(() => server.close().closeAllConnections());
@@ -70,6 +87,7 @@ test("a time is held, confirmed and cancelled by keyboard, and a hold is seen to
     }
   };
 
+  await run(`document.querySelector("summary").click()`);
   await sees("rooms", /harbour\s+blue\s+0\s+0/);
   await run(`const { begins, ends, person } = document.forms.slot.elements;
     [begins.value, ends.value] = ["2040-05-02T09:00", "2040-05-02T10:00"];
@@ -88,5 +106,6 @@ test("a time is held, confirmed and cancelled by keyboard, and a hold is seen to
   await run("document.forms.slot.requestSubmit()");
   await sees("bookings", /held by ada/);
   await world.advance(10 * MINUTE);
+  await settle();
   await sees("bookings", /^$/);
 });

@@ -4,6 +4,7 @@ import { bucket, HttpError, type Request, Response } from "@shardloom/guest/http
 import * as messages from "@shardloom/guest/messages";
 import * as timers from "@shardloom/guest/timers";
 
+import { followed, tell } from "./followed.ts";
 import { minute, type Slot, slotOf } from "./slot.ts";
 
 const MINUTE = 60_000;
@@ -11,7 +12,7 @@ const MINUTE = 60_000;
 const HOLD = 10 * MINUTE;
 /** How long before a booking its reminder comes. */
 const NOTICE = 60 * MINUTE;
-/** So many fit into one value of the state. */
+/** So many fit into one value of the state, and into one event. */
 const BOOKINGS_MAX = 300;
 
 type Booking = { state: "held" | "confirmed" } & Slot;
@@ -25,16 +26,17 @@ export function room(key: string, request: Request): Response {
   const bookings = bucket("rooms").getJson(key) as Booking[] | undefined;
   if (request.method === "PUT") return keep(key, bookings ?? []);
   if (!bookings) throw new HttpError(404, "there is no such room");
-  if (request.method === "GET") return Response.json(bookings);
+  if (request.method === "GET") return followed(bookings);
   const actions = request.header("shardloom-from")?.startsWith("timer ") ? BY_TIMERS : BY_PEOPLE;
   const action = actions.get(request.segments[1] ?? "");
   if (!action) throw new HttpError(404, `a room has ${[...actions.keys()].join(", ")}`);
   return keep(key, action(key, bookings, slotOf(request)));
 }
 
-/** Keeps the bookings and tells the overview how many there are: both happen, or neither. */
+/** Keeps the bookings, and tells followers and the overview: all of it happens, or none. */
 function keep(key: string, bookings: Booking[]): Response {
   bucket("rooms").setJson(key, bookings);
+  tell(bookings);
   const held = bookings.filter(({ state }) => state === "held").length;
   messages.send("overview", "/overview", JSON.stringify({ held, confirmed: bookings.length - held }));
   return Response.json(bookings);

@@ -64,7 +64,8 @@ const C_EXAMPLES: [(&str, &str); 1] = [("rate-limiter", "limiter.c")];
 const PYTHON_EXAMPLES: [(&str, &str); 1] = [("leaderboard", "leaderboard.py")];
 
 /// The examples in JavaScript: the directory of `examples/`, and its module.
-const JAVASCRIPT_EXAMPLES: [(&str, &str); 2] = [("booking", "booking.ts"), ("session-store", "sessions.js")];
+const JAVASCRIPT_EXAMPLES: [(&str, &str); 3] =
+    [("board", "board.ts"), ("booking", "booking.ts"), ("session-store", "sessions.js")];
 
 /// Build the guests, to target/guests.
 #[derive(clap::Args)]

@@ -209,7 +209,7 @@ fn scripts() -> Result<()> {
         eprintln!("the tests in Python and Go are left out: python3 is not here");
     }
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
-        for directory in ["javascript", "client-javascript", "../examples/booking"] {
+        for directory in ["javascript", "client-javascript", "../examples/board", "../examples/booking"] {
             let mut tests = tests_by("npm");
             wasm_target::run(tests.current_dir(sdk.join(directory)).args(["test", "--silent"]))?;
         }

@@ -1,8 +1,12 @@
-// What the page does: it asks the component, and shows what that answers. It keeps nothing itself.
+// What the page does: it follows a room, an inbox and the overview, and shows what their feeds tell.
 
 const HOUR = 3_600_000;
-/** The time between two looks at what others have done. */
-const PAUSE = 2000;
+/** The time before the page tries again. */
+const PAUSE = 1000;
+/** How often it sends a request that gets no answer. */
+const TRIES_MAX = 30;
+/** Statuses that pass: the cluster is busy, or a node has gone. */
+const PASSING = [429, 502, 503, 504];
 const DONE = {
   hold: "The time is yours for ten minutes. Confirm it below.",
   confirm: "Confirmed.",
@@ -16,40 +20,79 @@ const times = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyl
 const timesOf = (slot) => times.formatRange(new Date(slot.begins), new Date(slot.ends));
 const partsOf = (key) => key.split(":").slice(1);
 const roomKey = () => `room:${tenant.value}:${room.value}`;
+const pause = () => new Promise((next) => setTimeout(next, PAUSE));
 
-async function ask(path, body) {
-  // Without the dot, `room:` would be a protocol like `https:`.
-  const response = await fetch(`./${path}`, body && { method: "POST", body: JSON.stringify(body) });
-  if (!response.ok) throw new Error(await response.text());
-  return response.json();
-}
-
-/** Holds, confirms or cancels, says how that went, and shows what there is then. */
+/** Holds, confirms or cancels, and says how that went. What has changed comes by the feed. */
 async function act(action, slot) {
-  const done = ask(`${roomKey()}/${action}`, slot).then(() => DONE[action]);
-  byId("notice").textContent = await done.catch((error) => error.message);
-  await refresh();
+  byId("notice").textContent = await post(`${roomKey()}/${action}`, slot).then(() => DONE[action], (error) => error.message);
 }
 
-let asked = 0;
-
-/** Shows what there is, unless that was asked for again meanwhile: an older answer never covers a newer one. */
-async function refresh() {
-  const turn = ++asked;
-  try {
-    const rooms = Object.entries(await ask("overview")).map(([key, counts]) => [...partsOf(key), counts]);
-    offer(tenant, [...new Set(rooms.map(([tenant]) => tenant))]);
-    offer(room, rooms.filter(([of]) => of === tenant.value).map(([, room]) => room));
-    const bookings = room.value ? await ask(roomKey()) : [];
-    const reminders = person.value && person.validity.valid ? await ask(`person:${person.value}`) : [];
-    if (turn !== asked) return;
-    show("bookings", bookings.map(bookingRow));
-    show("reminders", reminders.map((one) => element("li", `${partsOf(one.room).join(", ")}: ${timesOf(one)}`)));
-    show("rooms", rooms.map(([tenant, room, { held, confirmed }]) => tableRow(tenant, room, held, confirmed)));
-    byId("offline").hidden = true;
-  } catch {
-    byId("offline").hidden = false;
+/** Sends a request until it is answered. Under one idempotency key it is carried out once. */
+async function post(path, body) {
+  const headers = { "idempotency-key": crypto.getRandomValues(new Uint32Array(8)).join("-") };
+  for (let tries = 0; tries < TRIES_MAX; tries += 1) {
+    // Without the dot, `room:` would be a protocol like `https:`.
+    const response = await fetch(`./${path}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(() => undefined);
+    if (response?.ok) return;
+    if (response && !PASSING.includes(response.status)) throw new Error(await response.text());
+    await pause();
   }
+  throw new Error("There was no answer. The bookings below will show whether it was done.");
+}
+
+/** What one object has told. `merge` puts an event into that. */
+class Followed {
+  constructor(empty, merge = (_known, changed) => changed) {
+    Object.assign(this, { empty, merge, known: empty });
+  }
+
+  /** Follows the object of this key from now on; with no key, none. */
+  follow(key) {
+    if (key === this.key) return;
+    this.feed?.close();
+    Object.assign(this, { key, feed: undefined, isCut: false });
+    if (key && key !== this.knownOf) this.known = this.empty;
+    if (key) this.open();
+  }
+
+  open() {
+    const feed = (this.feed = new EventSource(`./${this.key}`));
+    const learn = (change) => {
+      Object.assign(this, change);
+      refresh();
+    };
+    feed.addEventListener("state", ({ data }) => learn({ known: JSON.parse(data), knownOf: this.key }));
+    feed.addEventListener("changed", ({ data }) => learn({ known: this.merge(this.known, JSON.parse(data)) }));
+    feed.onopen = () => learn({ isCut: false });
+    feed.onerror = async () => {
+      learn({ isCut: true });
+      // The browser comes back by itself, unless it has got a status such as the 502 of a proxy.
+      if (feed.readyState !== EventSource.CLOSED) return;
+      await pause();
+      if (feed === this.feed) this.open();
+    };
+  }
+}
+
+const [bookings, reminders] = [new Followed([]), new Followed([])];
+const overview = new Followed({}, (known, changed) => ({ ...known, ...changed }));
+
+/** Follows what is picked, and shows what is known. */
+function refresh() {
+  const rooms = Object.keys(overview.known).sort().map((key) => [...partsOf(key), overview.known[key]]);
+  offer(tenant, [...new Set(rooms.map(([tenant]) => tenant))]);
+  offer(room, rooms.filter(([of]) => of === tenant.value).map(([, room]) => room));
+  const name = person.validity.valid && person.value;
+  // By HTTP/1.1 a browser has six connections to a host for all its tabs, and each feed takes one. So follow only what is seen.
+  const isSeen = !document.hidden;
+  overview.follow(isSeen && (byId("all").open || rooms.length === 0) && "overview");
+  bookings.follow(isSeen && room.value && roomKey());
+  reminders.follow(isSeen && name && `person:${name}`);
+  show("bookings", bookings.known.map(bookingRow));
+  const own = name ? reminders.known : [];
+  show("reminders", own.map((one) => element("li", `${partsOf(one.room).join(", ")}: ${timesOf(one)}`)));
+  show("rooms", rooms.map(([tenant, room, { held, confirmed }]) => tableRow(tenant, room, held, confirmed)));
+  byId("offline").hidden = ![overview, bookings, reminders].some(({ isCut }) => isCut);
 }
 
 /** A booking, with what its owner can do about it. */
@@ -94,7 +137,7 @@ function onWall(time) {
 begins.onchange = () => {
   if (begins.value && ends.value <= begins.value) ends.value = onWall(Date.parse(begins.value) + HOUR);
 };
-form.onchange = refresh;
+form.onchange = byId("all").ontoggle = document.onvisibilitychange = refresh;
 form.onsubmit = (event) => {
   event.preventDefault();
   act("hold", { person: person.value, begins: new Date(begins.value), ends: new Date(ends.value) });
@@ -102,7 +145,4 @@ form.onsubmit = (event) => {
 
 begins.value = onWall(Math.ceil(Date.now() / HOUR) * HOUR);
 begins.onchange();
-for (;;) {
-  await refresh();
-  await new Promise((next) => setTimeout(next, PAUSE));
-}
+refresh();

@@ -57,6 +57,7 @@ fn every_guest_has_a_test() {
     // Those in Python and JavaScript have their tests beside them: to compile Python takes longer than all of
     // these, and not every machine that builds has Node.js. The client is tested with a cluster.
     let examples = [
+        "board",
         "booking",
         "inventory",
         "leaderboard",

@@ -83,6 +83,16 @@ fn booking_answers_as_its_readme_says() {
     check(patient(), |cluster| follow_within(cluster, "booking", SEEN_MAX));
 }
 
+#[test]
+fn board_answers_as_its_readme_says() {
+    if let Err(error) = artefacts::guest("board") {
+        let _ =
+            writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
+        return;
+    }
+    check(patient(), |cluster| follow(cluster, "board"));
+}
+
 /// Nodes that may take their time: a component with an interpreter in it is compiled for minutes where much else runs.
 fn patient() -> Result<Options> {
     let flags = ["--set", "timings.compile_ms=900000", "--set", "timings.deploy_confirm_ms=900000"];

@@ -1,0 +1,118 @@
+// Two visitors who use one object of an example, each in a browser of their own, while its owner is killed.
+
+import { until } from "./nodes.js";
+import { proxy } from "./proxy.js";
+
+/** @import { Browser, Page } from 'playwright-core' */
+/** @import { Example } from './examples.js' */
+/** @import { Nodes } from './nodes.js' */
+
+/** Ada is connected to a node that survives, Bob to the owner, through a proxy that fails over. */
+export const VISITORS = ["ada", "bob"];
+/** The time between two moves of a visitor. */
+export const MOVE_EVERY_MS = 200;
+/** Moves of a visitor: a room has at most 300 bookings. */
+const MOVES_MAX = 150;
+
+export class Visit {
+  /** @type {Page[]} one for each visitor */
+  pages = [];
+  /** @type {string[]} what no page should do: throw, or be loaded again */
+  faults = [];
+  /** @type {string[]} where each visitor connects */
+  urls = [];
+  object = "";
+  /** @type {(() => unknown)[]} */
+  #closing = [];
+  #example;
+  #moves = VISITORS.map(() => 0);
+  #isMoving = false;
+  /** @type {Promise<unknown>} */
+  #moving = Promise.resolve();
+
+  /** @param {Example} example */
+  constructor(example) {
+    this.#example = example;
+  }
+
+  /**
+   * Has the visitors enter an object that this node owns.
+   *
+   * @param {Nodes} nodes three of them
+   * @param {number} owner
+   * @param {Browser[]} browsers one for each visitor
+   */
+  async enter(nodes, owner, browsers) {
+    let tried = 0;
+    this.object = await until("an object of that node", async () => {
+      const name = `o${(tried += 1)}`;
+      const { method, path } = this.#example.object(name);
+      const { headers } = await fetch(nodes.url(owner, path), { method });
+      return headers.get("shardloom-node-http") === new URL(nodes.url(owner)).host ? name : undefined;
+    });
+    const front = await proxy([nodes.url(owner), nodes.url((owner + 2) % 3)]);
+    this.#closing.push(front.close);
+    this.urls = [nodes.url((owner + 1) % 3), front.url];
+    for (const [index, browser] of browsers.entries()) {
+      const page = await this.open(browser, index);
+      await this.#example.enter(page, this.object, String(VISITORS[index]));
+      this.pages.push(page);
+    }
+  }
+
+  /**
+   * Opens the example's page, by the way of a visitor.
+   *
+   * @param {Browser} browser
+   * @param {number} visitor
+   */
+  async open(browser, visitor) {
+    const page = await browser.newPage();
+    this.#closing.push(() => page.close());
+    page.on("pageerror", (error) => this.faults.push(String(error)));
+    await page.goto(this.urls[visitor] + this.#example.page(this.object));
+    page.on("framenavigated", () => this.faults.push("a page was loaded again"));
+    return page;
+  }
+
+  /** Has the visitors make moves, whatever they see, until `stop`. */
+  move() {
+    this.#isMoving = true;
+    const moving = this.pages.map(async (page, visitor) => {
+      for (let made = 0; this.#isMoving && made < MOVES_MAX; made += 1) {
+        const next = new Promise((go) => setTimeout(go, MOVE_EVERY_MS));
+        this.#moves[visitor] = made + 1;
+        await page.evaluate(this.#example.move, made * VISITORS.length + visitor);
+        await next;
+      }
+    });
+    this.#moving = Promise.all(moving).catch((error) => this.faults.push(String(error)));
+  }
+
+  /** Waits until each page shows so many moves of each visitor beyond those that are made by now. */
+  async seeMore(/** @type {number} */ more) {
+    const wanted = this.#moves.map((made) => made + more);
+    await until(`${wanted} moves on each page`, async () => {
+      const counts = await Promise.all(this.pages.map((page) => this.counts(page)));
+      if (counts.every((shown) => shown.every((count, at) => count >= Number(wanted[at])))) return true;
+      throw new Error(`they show ${counts.join(" and ")}`);
+    });
+  }
+
+  /** Ends the moves, and says how many each visitor has made. */
+  async stop() {
+    this.#isMoving = false;
+    await this.#moving;
+    return this.#moves;
+  }
+
+  /** How many moves of each visitor a page shows. */
+  counts(/** @type {Page} */ page) {
+    return Promise.all(VISITORS.map((visitor) => page.evaluate(this.#example.count, visitor)));
+  }
+
+  async end() {
+    await this.stop();
+    for (const close of this.#closing.reverse()) await close();
+  }
+}
