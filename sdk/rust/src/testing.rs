@@ -211,9 +211,7 @@ impl Shard {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             self.desk.handle(request).inspect(|reply| self.bounds.unwrap_or_default().check(reply))
         }));
-        if let Err(error) = self.desk.end(&ended) {
-            panic!("the question fails: {}", error.words());
-        }
+        self.desk.end(&ended).expect("only a question within a call fails at its end");
         ended.unwrap_or_else(|panic| resume_unwind(panic))
     }
 

@@ -44,7 +44,7 @@ impl Desk {
         (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host))
     }
 
-    /// Ends the call or the question as the handler has. A question that has written fails.
+    /// Ends the call or the question as the handler has. A question within a call fails if it has written.
     pub(super) fn end(&self, ended: &std::thread::Result<Result<Reply, Failure>>) -> Result<(), AskError> {
         let how = match ended {
             Ok(Ok(_)) => "done",
