@@ -1,11 +1,10 @@
-// Package shardloom is what a workload asks of the cluster, in both styles: where it runs, its settings, the log, timers and messages.
+// Package shardloom is what a workload asks of the cluster, in both styles: where it runs, its settings, the log, timers, messages,
+// questions and the feed.
 //
 // Package shard makes shard handlers, package web components of wasi:http, and package world is their host in tests.
 package shardloom
 
 import (
-	"net/url"
-	"strings"
 	"time"
 
 	"shardloom/internal/host"
@@ -14,7 +13,7 @@ import (
 // Place is where and as what a guest runs.
 type Place = host.Place
 
-// Refusal is why the cluster does not take a write, a timer or a message. The call goes on without it.
+// Refusal is why the cluster does not take a write, a timer, a message or an event. The call goes on without it.
 type Refusal = host.Refusal
 
 // Here tells where the guest runs. The epoch may rise between two calls.
@@ -29,17 +28,15 @@ func Setting(name string) (string, bool) { return host.Setting(name) }
 // FromHeader is the header that says who calls, if that is no client.
 const FromHeader = "shardloom-from"
 
-// Sender is who has sent a message; it can be sent an answer.
+// Sender is who has sent a message, or asks a question; it can be sent an answer.
 type Sender struct{ Workload, Key string }
 
-// SenderOf reads the header [FromHeader]; false for a timer, and for a client, who has none.
+// SenderOf reads the header [FromHeader]; false where the call is no message. [OriginOf] tells of all calls.
 func SenderOf(header string) (Sender, bool) {
-	words := strings.Split(header, " ")
-	if len(words) != 3 || words[0] != "message" {
-		return Sender{}, false
+	if origin := OriginOf(header); origin.Kind == FromMessage {
+		return origin.Sender, true
 	}
-	key, err := url.PathUnescape(words[2])
-	return Sender{Workload: words[1], Key: key}, err == nil
+	return Sender{}, false
 }
 
 // Send has a key of this workload carry out a call, and does not wait for it. The message is sent with what the call writes, or not

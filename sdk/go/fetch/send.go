@@ -20,6 +20,10 @@ func send(request *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
+	// As on a node, whoever answers the question of another call reaches no host.
+	if host.IsAnswering.Load() {
+		return nil, &Error{Host: request.URL.Host, Code: "HTTP-request-denied"}
+	}
 	response, cause := hosts.Ask(request, body.Bytes())
 	if err := request.Context().Err(); err != nil {
 		return nil, err

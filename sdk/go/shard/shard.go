@@ -46,6 +46,11 @@ func (request *Request) Sender() (shardloom.Sender, bool) {
 	return shardloom.SenderOf(request.Header(shardloom.FromHeader))
 }
 
+// Origin tells where the call comes from.
+func (request *Request) Origin() shardloom.Origin {
+	return shardloom.OriginOf(request.Header(shardloom.FromHeader))
+}
+
 // JSON reads the body; what is none is refused as invalid.
 func (request *Request) JSON(into any) error {
 	if err := json.Unmarshal(request.Body, into); err != nil {

@@ -84,7 +84,7 @@ func handle(answer shard.Answer, request *shard.Request) (shard.Reply, error) {
 	}
 	var reply shard.Reply
 	var err error
-	host.Current().Turn(request.Key, again, func() host.Outcome {
+	host.Current().Turn(request.Key, host.Handler{Call: again, Answer: answererOf(answer)}, func() host.Outcome {
 		hosts.IsShardHandlers.Store(true)
 		defer hosts.IsShardHandlers.Store(false)
 		if reply, err = answer(request); err != nil {
@@ -106,13 +106,19 @@ func Request(handler http.Handler, method, target, body string) *httptest.Respon
 
 // RequestOf is [Request] of one that was made before, with headers of its own.
 func RequestOf(handler http.Handler, request *http.Request) *httptest.ResponseRecorder {
+	key := keyOf(request)
+	host.Current().Begin(key, request.Method)
+	return respond(handler, key, request, http.StatusInternalServerError)
+}
+
+// keyOf is the first part of the path.
+func keyOf(request *http.Request) string {
 	first, _, _ := strings.Cut(strings.TrimPrefix(request.URL.EscapedPath(), "/"), "/")
 	key, err := url.PathUnescape(first)
 	if err != nil {
 		panic(err)
 	}
-	host.Current().Begin(key, request.Method)
-	return respond(handler, key, request, http.StatusInternalServerError)
+	return key
 }
 
 func respond(handler http.Handler, key string, request *http.Request, keptBelow int) *httptest.ResponseRecorder {
@@ -123,7 +129,7 @@ func respond(handler http.Handler, key string, request *http.Request, keptBelow 
 		ended = append(ended, Ended{Response: response})
 	}
 	response := httptest.NewRecorder()
-	host.Current().Turn(key, again, func() host.Outcome {
+	host.Current().Turn(key, host.Handler{Call: again, Answer: responderOf(handler)}, func() host.Outcome {
 		handler.ServeHTTP(response, request)
 		switch {
 		case response.Code < keptBelow:
@@ -141,7 +147,7 @@ func respond(handler http.Handler, key string, request *http.Request, keptBelow 
 func Timers(key string) []shardloom.Timer {
 	var timers []shardloom.Timer
 	host.Current().Begin(key, "")
-	host.Current().Turn(key, nil, func() host.Outcome {
+	host.Current().Turn(key, host.Handler{}, func() host.Outcome {
 		for timer := range shardloom.Timers() {
 			timers = append(timers, timer)
 		}

@@ -35,6 +35,9 @@ func init() {
 		"cancel":    cancel,
 		"erase":     erase,
 		"send":      send,
+		"ask":       ask,
+		"view":      view,
+		"publish":   publish,
 		"log":       log,
 		"trap":      trap,
 		"spin":      spin,
@@ -151,6 +154,37 @@ func erase(*shard.Request) (shard.Reply, error) { return shard.Reply{}, shardloo
 
 func send(request *shard.Request) (shard.Reply, error) {
 	return shard.Reply{}, shardloom.Send(request.Key+"-sent", "put", request.Body)
+}
+
+func ask(request *shard.Request) (shard.Reply, error) {
+	key, err := text(request)
+	if err != nil {
+		return shard.Reply{}, err
+	}
+	answer, err := shardloom.Ask(key, "get", nil)
+	return shard.Reply{Body: answer}, err
+}
+
+func view(request *shard.Request) (shard.Reply, error) {
+	value, _ := shard.Get(request.Key)
+	return shard.Reply{Headers: []shard.Header{{Name: shardloom.FeedHeader, Value: "*"}}, Body: value}, nil
+}
+
+func publish(request *shard.Request) (shard.Reply, error) {
+	data, err := text(request)
+	if err == nil {
+		err = shardloom.Hint("soon", data)
+	}
+	if err == nil {
+		err = shard.Set(request.Key, request.Body)
+	}
+	if err == nil {
+		err = shardloom.Publish("put", data)
+	}
+	if err == nil {
+		err = shardloom.Recheck("*")
+	}
+	return shard.Reply{}, err
 }
 
 func log(request *shard.Request) (shard.Reply, error) {

@@ -53,6 +53,9 @@ var methods = map[string]func(*call) error{
 	"cancel":    cancel,
 	"erase":     erase,
 	"send":      send,
+	"ask":       ask,
+	"view":      view,
+	"publish":   publish,
 	"log":       log,
 	"trap":      func(*call) error { panic("as asked") },
 	"spin":      spin,
@@ -259,6 +262,45 @@ func erase(*call) error { return shardloom.Erase() }
 func send(call *call) error {
 	to := call.key + "-sent"
 	return shardloom.Send(to, pathOfPut(to), call.body)
+}
+
+func ask(call *call) error {
+	key, err := call.text()
+	if err != nil {
+		return err
+	}
+	answer, err := shardloom.Ask(key, "/"+url.PathEscape(key)+"/get", nil)
+	if err != nil {
+		return refusal{http.StatusUnprocessableEntity, err.Error()}
+	}
+	_, err = call.Write(answer)
+	return err
+}
+
+func view(call *call) error {
+	value, err := kept.Get(call.key)
+	if err == nil {
+		call.Header().Set(shardloom.FeedHeader, "*")
+		_, err = call.Write(value)
+	}
+	return err
+}
+
+func publish(call *call) error {
+	data, err := call.text()
+	if err == nil {
+		err = shardloom.Hint("soon", data)
+	}
+	if err == nil {
+		err = kept.Set(call.key, call.body)
+	}
+	if err == nil {
+		err = shardloom.Publish("put", data)
+	}
+	if err == nil {
+		err = shardloom.Recheck("*")
+	}
+	return err
 }
 
 func log(call *call) error {

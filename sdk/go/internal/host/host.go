@@ -73,6 +73,26 @@ type Refusal struct {
 
 func (refusal *Refusal) Error() string { return refusal.Words }
 
+// AskError is why a question has no answer. The call goes on.
+type AskError struct {
+	Case  AskCase
+	Words string
+}
+
+// Error is the case and the words, as in "declined: there is no such item".
+func (err *AskError) Error() string { return string(err.Case) + ": " + err.Words }
+
+// AskCase tells what kind of reason an [AskError] has.
+type AskCase string
+
+// The cases, named as in `questions.wit`.
+const (
+	AskInvalid  AskCase = "invalid"
+	AskRefused  AskCase = "refused"
+	AskDeclined AskCase = "declined"
+	AskFailed   AskCase = "failed"
+)
+
 var (
 	noRoom   = &Refusal{Words: "this shard has no room for more keys"}
 	isClosed = &Refusal{Words: "the reply has begun: nothing can be written any more"}

@@ -27,6 +27,12 @@ const (
 // Caller makes the call of a timer or a message, which has begun; from is what the header says of who calls.
 type Caller func(key, method string, body []byte, from string)
 
+// Handler is how the handler of a call is reached again: by its timers and messages, and by its questions.
+type Handler struct {
+	Call   Caller
+	Answer Answerer
+}
+
 // Line is one of the log.
 type Line struct {
 	Level         uint32
@@ -50,12 +56,14 @@ type World struct {
 	Lines    []Line
 	// IsFull is whether writes are refused for want of room.
 	IsFull bool
+	// Others answer for other workloads, by their names.
+	Others map[string]Other
 
 	// The last keys of the pages that have a next one, by its cursor.
 	pages []string
 	// The call under way: its key, and how its handler is called.
-	key  string
-	call Caller
+	key     string
+	handler Handler
 	// The handlers that have set timers, by key and sender, and that have sent messages, by the key that they are for.
 	callers map[[2]string]Caller
 }
@@ -71,7 +79,7 @@ var Current = sync.OnceValue(func() *World {
 func (world *World) Reset() {
 	said := ask("reset")
 	place := Place{Shard: 7, ShardCount: 1024, Epoch: 3, Node: "00000000000000aa", Workload: string(said[0]), Version: 1}
-	*world = World{Place: place, Settings: map[string]string{}, callers: map[[2]string]Caller{}}
+	*world = World{Place: place, Settings: map[string]string{}, Others: map[string]Other{}, callers: map[[2]string]Caller{}}
 	for setting := range slices.Chunk(said[1:], 2) {
 		world.Settings[string(setting[0])] = string(setting[1])
 	}
@@ -83,12 +91,12 @@ func Now() time.Time { return time.UnixMilli(int64(number(ask("now")[0]))) }
 // Begin begins a call of the test's own.
 func (world *World) Begin(key, method string) { ask("begin", key, method) }
 
-// Turn has a handler carry out a call that has begun. Its timers and messages are called by again.
-func (world *World) Turn(key string, again Caller, run func() Outcome) {
+// Turn has a handler carry out a call or a question that has begun. It panics where a question has written.
+func (world *World) Turn(key string, again Handler, run func() Outcome) {
 	outcome := raised
-	world.key, world.call = key, again
+	world.key, world.handler = key, again
 	defer func() {
-		world.key, world.call = "", nil
+		world.key, world.handler = "", Handler{}
 		ask("end", outcome)
 	}()
 	defer world.enter()()

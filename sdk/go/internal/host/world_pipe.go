@@ -91,8 +91,8 @@ func program(sdk string) string {
 	return "shardloom"
 }
 
-// try sends a line, and gives the values of the answer; nil is no value. An error is a [Refusal].
-func try(word string, values ...any) ([][]byte, error) {
+// send sends a line, and gives the first word and the values of the answer; nil is no value. It panics at a mistake of the test.
+func send(word string, values ...any) (string, [][]byte) {
 	line := []byte(word)
 	for _, value := range values {
 		line = append(line, ' ')
@@ -112,11 +112,17 @@ func try(word string, values ...any) ([][]byte, error) {
 			said[at], _ = hex.DecodeString(word)
 		}
 	}
-	switch words[0] {
+	if words[0] == "error" {
+		panic(string(said[0]))
+	}
+	return words[0], said
+}
+
+// try sends a line, and gives the values of the answer. An error is a [Refusal].
+func try(word string, values ...any) ([][]byte, error) {
+	switch first, said := send(word, values...); first {
 	case "ok":
 		return said, nil
-	case "error":
-		panic(string(said[0]))
 	case "quota-exceeded":
 		return nil, noRoom
 	default:

@@ -112,7 +112,7 @@ func RepeatTimer(name string, dates Dates, method string, body []byte) error {
 func writeTimer(word, name string, values ...any) error {
 	_, err := write(word, append([]any{name}, values...)...)
 	if world := Current(); err == nil {
-		world.callers[[2]string{world.key, "timer " + name}] = world.call
+		world.callers[[2]string{world.key, "timer " + name}] = world.handler.Call
 	}
 	return err
 }
@@ -136,7 +136,7 @@ func Timers(after string, limit uint32) []Timer {
 func Send(workload, key, method string, body []byte) error {
 	_, err := write("send", orNone(workload), key, method, body)
 	if world := Current(); err == nil && (workload == "" || workload == world.Place.Workload) {
-		world.callers[[2]string{key, ""}] = world.call
+		world.callers[[2]string{key, ""}] = world.handler.Call
 	}
 	return err
 }
