@@ -1,5 +1,5 @@
 // Convenience over what `wit-bindgen c` makes of world `shard-handler-timed`, named `shard-handler`: bytes, replies, refusals, state,
-// timers, messages, settings, log. What of the world is not used is not in the component.
+// timers, messages, questions, the feed, settings, log. What of the world is not used is not in the component.
 //
 //     static bool answer(sl_request *request, sl_reply *reply, sl_failure *failure) {
 //       if (sl_is(request->method, "hello")) return sl_reply_text(reply, "hello");

@@ -171,6 +171,23 @@ static inline bool sl_header_of(const sl_request *request, const char *name, sl_
   return false;
 }
 
+// Whether the header that says who calls begins so; `rest` is a view of what follows.
+static inline bool sl_from(const sl_request *request, const char *beginning, sl_bytes *rest) {
+  sl_bytes from, wanted = sl_c(beginning);
+  if (!sl_header_of(request, "shardloom-from", &from)) return false;
+  if (from.len < wanted.len || !sl_equal((sl_bytes){from.ptr, wanted.len}, wanted)) return false;
+  *rest = (sl_bytes){from.ptr + wanted.len, from.len - wanted.len};
+  return true;
+}
+
+// Reads a workload, a space and a percent-encoded key, and hands out both.
+static inline bool sl_read_sender(sl_bytes who, sl_bytes *workload, sl_bytes *key) {
+  uint8_t *space = memchr(who.ptr, ' ', who.len);
+  if (!space || !sl_decode((sl_bytes){space + 1, who.len - (size_t)(space + 1 - who.ptr)}, key)) return false;
+  *workload = sl_copy(who.ptr, (size_t)(space - who.ptr));
+  return true;
+}
+
 // What the host does not take
 
 // Makes a refusal of the host's words, of a bound or of something else, and returns false.
@@ -337,17 +354,10 @@ static inline bool sl_message_send_to(sl_bytes workload, sl_bytes key, sl_bytes 
   return shardloom_shard_messages_send(&of, &to, &called, &body, &error) || sl_no_message(refusal, &error);
 }
 
-// Tells which key of which workload has sent the message that this call is; false where the call is a client's or a timer's.
+// Tells which key of which workload has sent the message that this call is; false for any other call.
 static inline bool sl_message_from(const sl_request *request, sl_bytes *workload, sl_bytes *key) {
-  static const char kind[] = "message ";
-  const size_t begin = sizeof kind - 1;
-  sl_bytes from;
-  if (!sl_header_of(request, "shardloom-from", &from)) return false;
-  if (from.len <= begin || memcmp(from.ptr, kind, begin) != 0) return false;
-  const uint8_t *name = from.ptr + begin, *end = from.ptr + from.len, *space = memchr(name, ' ', (size_t)(end - name));
-  if (!space || !sl_decode((sl_bytes){(uint8_t *)(uintptr_t)(space + 1), (size_t)(end - space - 1)}, key)) return false;
-  *workload = sl_copy(name, (size_t)(space - name));
-  return true;
+  sl_bytes rest;
+  return sl_from(request, "message ", &rest) && sl_read_sender(rest, workload, key);
 }
 
 // Settings and log
@@ -372,5 +382,8 @@ static inline void sl_log(wasi_logging_logging_level_t level, const char *contex
   sl_text what = {message.ptr, message.len};
   wasi_logging_logging_log(level, &where, &what);
 }
+
+#include "shardloom_feed.h"
+#include "shardloom_questions.h"
 
 #endif

@@ -1,6 +1,6 @@
 // Convenience over what `wit-bindgen c` makes of world `http-proxy-placed-keyvalue`, as `http-proxy-placed`: a component of wasi:http
-// 0.2, with its requests and responses whole, buckets of wasi:keyvalue, timers, messages, settings, log. What of the world is not
-// used is not in the component.
+// 0.2, with its requests and responses whole, buckets of wasi:keyvalue, timers, messages, questions, the feed, settings, log.
+// What of the world is not used is not in the component.
 //
 //     static void answer(sl_request *request, sl_response *response) {
 //       if (sl_equal(request->path, sl_c("/hello"))) sl_respond(response, 200, "hello\n");

@@ -168,6 +168,28 @@ static bool send(sl_request *request, sl_reply *reply, sl_failure *failure) {
   return sent && sl_reply_empty(reply);
 }
 
+static bool ask(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  if (!is_text(request, failure)) return false;
+  sl_bytes value;
+  sl_ask_error error;
+  return sl_ask(request->body, sl_c("get"), sl_c(""), &value, &error) ? sl_reply_take(reply, value) : sl_take_no_answer(failure, &error);
+}
+
+static bool view(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  (void)failure;
+  sl_bytes value;
+  if (sl_get(sl_view(request->key), &value)) sl_reply_take(reply, value);
+  else sl_reply_empty(reply);
+  sl_reply_header(reply, "shardloom-feed", "*");
+  return true;
+}
+
+static bool publish(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  sl_bytes data = request->body;
+  return is_text(request, failure) && sl_hint(sl_c("soon"), data, failure) && sl_set(sl_view(request->key), data, failure) &&
+         sl_publish(sl_c("put"), data, failure) && sl_recheck(sl_c("*"), failure) && sl_reply_empty(reply);
+}
+
 static bool log_body(sl_request *request, sl_reply *reply, sl_failure *failure) {
   if (!is_text(request, failure)) return false;
   sl_log(WASI_LOGGING_LOGGING_LEVEL_INFO, "conformance", request->body);
@@ -206,7 +228,8 @@ static const struct {
     {"rollback", rollback}, {"invalid", invalid}, {"not-found", not_found}, {"conflict", conflict}, {"failed", failed},
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
-    {"spin", spin},       {"alloc", alloc},     {"erase", erase},
+    {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
+    {"publish", publish},
 };
 
 static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *failure) {
@@ -215,7 +238,7 @@ static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *f
   }
   return sl_no_method(failure, request->method,
                       "echo, put, get, delete, scan, rollback, invalid, not-found, conflict, failed, large, place, config, "
-                      "later, repeat, timers, cancel, erase, send, log, trap, spin, alloc");
+                      "later, repeat, timers, cancel, erase, send, ask, view, publish, log, trap, spin, alloc");
 }
 
 SL_SERVE(answer_by_method)

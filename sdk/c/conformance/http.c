@@ -113,26 +113,26 @@ static void config(call *call) {
   else sl_respond(call->response, 404, "there is no such setting");
 }
 
-// The path of `put` for a key.
-static sl_buffer path_of_put(sl_bytes key) {
+// The path of a method for a key.
+static sl_buffer path_of(sl_bytes key, const char *method) {
   sl_buffer path = {0};
   sl_append_c(&path, "/");
   sl_append_encoded(&path, key);
-  sl_append_c(&path, "/put");
+  sl_append_c(&path, method);
   return path;
 }
 
 static void later(call *call) {
   uint64_t ms;
   if (!decimal(call, &ms)) return;
-  sl_buffer put = path_of_put(call->key);
+  sl_buffer put = path_of(call->key, "/put");
   sl_timer_after(sl_c("later"), ms, sl_view_buffer(&put), sl_c("fired"), call->response);
   free(put.ptr);
 }
 
 static void repeat(call *call) {
   if (!is_text(call)) return;
-  sl_buffer put = path_of_put(call->key);
+  sl_buffer put = path_of(call->key, "/put");
   sl_bytes zone = call->request->body;
   sl_timer_repeat(sl_c("later"), sl_c("1 second"), sl_c("00:00"), zone, sl_view_buffer(&put), sl_c("fired"), call->response);
   free(put.ptr);
@@ -162,10 +162,39 @@ static void send(call *call) {
   sl_buffer key = {0};
   sl_append(&key, call->key.ptr, call->key.len);
   sl_append_c(&key, "-sent");
-  sl_buffer put = path_of_put(sl_view_buffer(&key));
+  sl_buffer put = path_of(sl_view_buffer(&key), "/put");
   sl_message_send(sl_view_buffer(&key), sl_view_buffer(&put), call->request->body, call->response);
   free(put.ptr);
   free(key.ptr);
+}
+
+static void ask(call *call) {
+  if (!is_text(call)) return;
+  sl_bytes key = call->request->body, value;
+  sl_buffer get = path_of(key, "/get");
+  sl_ask_error error;
+  if (sl_ask(key, sl_view_buffer(&get), sl_c(""), &value, &error)) {
+    sl_respond_take(call->response, 200, "application/octet-stream", value);
+  } else {
+    sl_take_no_answer(call->response, &error);
+    call->response->status = 422;
+  }
+  free(get.ptr);
+}
+
+static void view(call *call) {
+  bool found;
+  sl_bytes value = {NULL, 0};
+  if (!sl_get(call->kept, call->key, &found, &value, call->response)) return;
+  sl_respond_take(call->response, 200, "application/octet-stream", value);
+  sl_header(call->response, "shardloom-feed", sl_c("*"));
+}
+
+static void publish(call *call) {
+  sl_bytes data = call->request->body;
+  sl_response *response = call->response;
+  if (!is_text(call) || !sl_hint(sl_c("soon"), data, response) || !sl_set(call->kept, call->key, data, response)) return;
+  if (sl_publish(sl_c("put"), data, response)) sl_recheck(sl_c("*"), response);
 }
 
 static void log_body(call *call) {
@@ -198,7 +227,8 @@ static const struct {
     {"rollback", rollback}, {"invalid", invalid}, {"not-found", not_found}, {"conflict", conflict}, {"failed", failed},
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
-    {"spin", spin},       {"alloc", alloc},     {"erase", erase},
+    {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
+    {"publish", publish},
 };
 
 static void answer_by_method(call *call, sl_bytes method) {

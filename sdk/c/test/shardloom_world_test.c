@@ -83,6 +83,24 @@ static void scope_grants_settings_and_read_only_methods_are_those_of_the_project
   CHECK(unlink("shardloom.toml") == 0);
 }
 
+static void ask_a_workload_without_answers(void) {
+  sl_bytes price;
+  sl_ask_error error;
+  WORLD_ASK("begin", sl_c("ada"), sl_c(""));
+  sl_ask_of(sl_c("catalog"), sl_c("tea"), sl_c("price"), sl_c(""), &price, &error);
+}
+
+static void write_in_a_question(void) {
+  sl_reply reply;
+  sl_failure failure;
+  world_question("ada", "put", "", &reply, &failure);
+}
+
+static void a_mistake_with_a_question_ends_the_test_in_words(void) {
+  CHECK(ends(ask_a_workload_without_answers, 1, "the test does not say what it answers: world_set_answers(\"catalog\""));
+  CHECK(ends(write_in_a_question, 1, "writes, and was asked as a question"));
+}
+
 static void a_refused_call_leaves_nothing(void) {
   REPLIES("ada", "put", "kept", "");
   REFUSES("ada", "rollback", "lost", SL_FAILED);
@@ -109,6 +127,7 @@ int main(void) {
   a_program_that_is_missing_or_silent_or_another_one_ends_the_test_in_words();
   CHECK(ends(crash, 3, ""));
   scope_grants_settings_and_read_only_methods_are_those_of_the_project();
+  a_mistake_with_a_question_ends_the_test_in_words();
   a_refused_call_leaves_nothing();
   a_value_may_be_longer_than_a_pipe_holds();
   CHECK(chdir(begun) == 0 && rmdir(directory) == 0);

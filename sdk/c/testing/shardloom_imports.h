@@ -181,6 +181,29 @@ bool shardloom_shard_messages_send(sl_text *workload, sl_text *key, sl_text *met
   return WORLD_TAKEN(said, error, SHARDLOOM_SHARD_MESSAGES_MESSAGE_ERROR_, INVALID, REFUSED);
 }
 
+// The feed
+
+static inline bool world_is_told(world_said said, shardloom_shard_feed_feed_error_t *error) {
+  if (said.tag == WORLD_OK) return true;
+  error->tag = said.tag == WORLD_INVALID     ? SHARDLOOM_SHARD_FEED_FEED_ERROR_INVALID
+               : said.tag == WORLD_TOO_LARGE ? SHARDLOOM_SHARD_FEED_FEED_ERROR_TOO_LARGE
+                                             : SHARDLOOM_SHARD_FEED_FEED_ERROR_REFUSED;
+  error->val.invalid = world_text(world_copy(said.values[0]));
+  return false;
+}
+
+bool shardloom_shard_feed_publish(sl_text *topic, sl_text *data, shardloom_shard_feed_feed_error_t *error) {
+  return world_is_told(WORLD_ASK("publish", sl_view(*topic), sl_view(*data)), error);
+}
+
+bool shardloom_shard_feed_hint(sl_text *topic, sl_text *data, shardloom_shard_feed_feed_error_t *error) {
+  return world_is_told(WORLD_ASK("hint", sl_view(*topic), sl_view(*data)), error);
+}
+
+bool shardloom_shard_feed_recheck(sl_text *topic, shardloom_shard_feed_feed_error_t *error) {
+  return world_is_told(WORLD_ASK("recheck", sl_view(*topic)), error);
+}
+
 // Settings, log and place
 
 bool wasi_config_store_get(sl_text *key, sl_option_text *found, wasi_config_store_error_t *error) {

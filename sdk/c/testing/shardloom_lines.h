@@ -8,9 +8,10 @@ char *world_exchange(const unsigned char *line, size_t len);
 #include "shardloom_pipe.c"
 #endif
 
-// An answer. Its values stay until the next call; one that is none has no `ptr`. Only `world.refusal` makes it WORLD_CLOSED.
+// An answer. Its values stay until the next call; one that is none has no `ptr`. Only `world.refusal` makes it WORLD_CLOSED,
+// and only a question WORLD_FAILED.
 typedef struct {
-  enum { WORLD_OK, WORLD_INVALID, WORLD_REFUSED, WORLD_TOO_LARGE, WORLD_QUOTA_EXCEEDED, WORLD_CLOSED } tag;
+  enum { WORLD_OK, WORLD_INVALID, WORLD_REFUSED, WORLD_TOO_LARGE, WORLD_QUOTA_EXCEEDED, WORLD_CLOSED, WORLD_FAILED } tag;
   sl_bytes *values;
   size_t len;
 } world_said;
@@ -89,7 +90,9 @@ static inline world_said world_send_line(const char *word, const sl_bytes *value
   world_said said = world_decode(answer);
   while (said.tag < WORLD_CLOSED && strcmp(answer, tags[said.tag]) != 0) said.tag++;
   if (said.tag < WORLD_CLOSED) return said;
-  sl_bytes why = strcmp(answer, "error") == 0 && said.len > 0 ? said.values[0] : sl_c("that is no answer of a shardloom");
+  bool has_failed = strcmp(answer, "failed") == 0;
+  if (has_failed && (strcmp(word, "ask") == 0 || strcmp(word, "end") == 0)) return (world_said){WORLD_FAILED, said.values, said.len};
+  sl_bytes why = (has_failed || strcmp(answer, "error") == 0) && said.len > 0 ? said.values[0] : sl_c("that is no answer of a shardloom");
   fprintf(stderr, "`shardloom world`, asked for `%s`: %.*s\n", word, (int)why.len, (const char *)why.ptr);
   exit(1);
 }

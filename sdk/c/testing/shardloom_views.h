@@ -1,4 +1,4 @@
-// What a test looks at: values, timers and messages; `shardloom_world.h` includes it.
+// What a test looks at: values, timers, messages and what followers are told; `shardloom_world.h` includes it.
 //
 // They are asked for when the test looks, and not after each write: `world` and `world_calendar` are macros for that.
 // What they point to stays until the next call. Changing it changes nothing in the world.
@@ -135,6 +135,34 @@ static inline const world_message *world_message_at(size_t number) {
   const sl_bytes *row = &all.values[5 * number];
   world_message message = {world_text(row[4]), world_text(row[0]), world_text(row[1]), world_text(row[2]), row[3]};
   return world_keep(sl_copy(&message, sizeof message).ptr);
+}
+
+// The feed
+
+typedef struct {
+  // The object whose followers were told.
+  sl_text key;
+  // `event`, `hint` or `recheck`.
+  sl_text kind;
+  sl_text topic;
+  // Empty for a recheck.
+  sl_text data;
+} world_telling;
+
+typedef struct {
+  const world_telling *ptr;
+  size_t len;
+} world_tellings;
+
+// What was published, hinted and rechecked since the last time, in order, until the next call. Of a refused call there are only the hints.
+static inline world_tellings world_told(void) {
+  world_said said = world_ask("told", NULL, 0);
+  world_telling *all = world_keep(sl_alloc(said.len / 4 * sizeof *all));
+  for (size_t at = 0; at < said.len / 4; at++) {
+    const sl_bytes *row = &said.values[4 * at];
+    all[at] = (world_telling){world_text(row[0]), world_text(row[1]), world_text(row[2]), world_text(row[3])};
+  }
+  return (world_tellings){all, said.len / 4};
 }
 
 #endif

@@ -13,10 +13,15 @@
 
 // Settings that a test can have beside the project's.
 #define WORLD_SETTINGS_MAX 16
+// Other workloads that a test can answer for.
+#define WORLD_OTHERS_MAX 16
 // The name of the workload that is tested, outside of a project.
 #define WORLD_WORKLOAD "test"
 // What a test's clock shows at first: the beginning of 2030.
 #define WORLD_BEGIN_MS 1893456000000u
+
+// Answers for the objects of another workload: true with an answer that it hands out, or false with an error, as by `world_no_answer`.
+typedef bool world_answerer(sl_bytes key, sl_bytes method, sl_bytes body, sl_bytes *answer, sl_ask_error *error);
 
 // Tests know it as `world`.
 static struct world_test {
@@ -30,6 +35,10 @@ static struct world_test {
     const char *key;
     const char *value;
   } settings[WORLD_SETTINGS_MAX];
+  struct {
+    const char *workload;
+    world_answerer *answerer;
+  } others[WORLD_OTHERS_MAX];
   // The key of the call under way, or of the last one.
   sl_bytes key;
   bool is_in_call;
@@ -54,7 +63,7 @@ static inline void world_check(bool right, const char *what, const char *file, i
 #include "shardloom_views.h"
 #include "shardloom_imports.h"
 
-// Forgets all rows, timers, messages and the test's settings, and sets the clock back.
+// Forgets all rows, timers, messages and the test's settings and answers, and sets the clock back.
 static inline void world_reset(void) {
   while (world_timed_keys_len > 0) sl_free(&world_timed_keys[--world_timed_keys_len]);
   sl_free(&world_test.key);
@@ -191,6 +200,8 @@ static inline world_runs world_deliver(void) {
   while (world_carry_out(world_ask("next-message", NULL, 0), &runs)) continue;
   return runs;
 }
+
+#include "shardloom_asking.h"
 
 // The last line of a test.
 static inline int world_end(void) {
