@@ -59,6 +59,41 @@ export interface CallOptions {
   headers?: Record<string, string>;
 }
 
+export type AskOptions = Omit<CallOptions, "idempotencyKey">;
+
+export interface FollowOptions {
+  /** Goes on behind the event with this id, such as the `lastId` of an earlier feed. */
+  after?: string | undefined;
+  headers?: Record<string, string>;
+  /** Stops the feed: reading it throws the signal's reason. */
+  signal?: AbortSignal;
+  /** Milliseconds without a byte after which the connection counts as broken; 45,000 unless set. */
+  silence?: number;
+  /** Is told why, each time before the feed tries again. */
+  onBreak?: (why: CallError) => void;
+}
+
+/** What a feed yields. */
+export type Update =
+  /** The answer to the question. It can come at any time, and replaces all that is known. */
+  | { readonly kind: "state"; readonly topic: "state"; readonly data: string; readonly id: string }
+  /** What a call has published: once, and in order. */
+  | { readonly kind: "event"; readonly topic: string; readonly data: string; readonly id: string }
+  /** What a call tells while it runs. It may be missing, or come twice. */
+  | { readonly kind: "hint"; readonly topic: string; readonly data: string; readonly id: undefined };
+
+/** The state of an object, and what it publishes then. Reading it throws a CallError where it is refused. */
+export class Feed implements AsyncIterableIterator<Update> {
+  private constructor();
+  /** The place behind all that has been yielded. */
+  readonly lastId: string | undefined;
+  /** Ends the connection, and the loop that reads the feed. Leaving that loop does the same. */
+  close(): void;
+  next(): Promise<IteratorResult<Update, undefined>>;
+  return(): Promise<IteratorResult<Update, undefined>>;
+  [Symbol.asyncIterator](): this;
+}
+
 /** Calls through several nodes: it stays with one while that answers. */
 export class Client {
   constructor(servers: string | readonly string[], options?: { triesMax?: number });
@@ -70,4 +105,8 @@ export class Client {
     body?: string | Uint8Array,
     options?: CallOptions,
   ): Promise<Reply>;
+  /** Asks a question. It writes nothing, so it is sent again where its answer is lost, and is never in doubt. */
+  ask(workload: string, key: string, method?: string, options?: AskOptions): Promise<Reply>;
+  /** Follows an object. The feed connects when it is first read, and comes back by itself after each break. */
+  follow(workload: string, key: string, method?: string, options?: FollowOptions): Feed;
 }

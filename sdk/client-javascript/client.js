@@ -1,4 +1,4 @@
-// Calls workloads of a Shardloom cluster over HTTP, through whichever node answers.
+// Calls, asks and follows workloads of a Shardloom cluster over HTTP, through whichever node answers.
 //
 //     const client = new Client(["http://127.0.0.1:7080", "http://127.0.0.1:7090"]);
 //     const reply = await client.call("inventory", "berlin", "show");
@@ -6,7 +6,9 @@
 // A call is made again only where that is safe: what did not run may run; what may have run is asked for again only under
 // an idempotency key, with which the cluster answers as it did the first time. All tries together end by the caller's
 // deadline. It needs nothing but `fetch`. In browsers `fetch` does not tell a node that refuses from an answer that was
-// lost, so there each counts as "may have run".
+// lost, so there each counts as "may have run". A question writes nothing, so it is always safe to send again.
+
+import { Connection, ID, NoFeed, Parser } from "./events.js";
 
 /** Milliseconds that a call may take, all tries together, where the caller names no other. */
 const TIMEOUT_MS = 10_000;
@@ -27,6 +29,22 @@ const UNREACHABLE = new Set([
   "UND_ERR_CONNECT_TIMEOUT",
 ]);
 const DECODER = new TextDecoder("utf-8", { fatal: true });
+
+/** A feed that is silent for so many milliseconds is broken: the node sends an id every 15 s. */
+const SILENCE_MS = 45_000;
+/** A feed that has been open for so long has worked, even if it had nothing to tell. */
+const STEADY_MS = 1000;
+/** The longest pause before a feed's first new try. It doubles with each try that fails, up to PAUSE_MS_MAX. */
+const PAUSE_MS = 200;
+const PAUSE_MS_MAX = 5000;
+/** The longest wait that a node or a proxy can ask for: a day. */
+const RETRY_MS_MAX = 86_400_000;
+/** The most that is read of a feed's refusal. */
+const REFUSAL_BYTES_MAX = 1 << 20;
+/** What a proxy answers while the node behind it is away or busy. */
+const PASSING = new Set([429, 502, 503, 504]);
+/** Faults of the workload that have one of those statuses, and do not pass. */
+const LASTING = new Set(["guest-timeout", "no-response"]);
 
 /** What the workload answered, and who it was. */
 export class Reply {
@@ -97,17 +115,32 @@ export class Client {
   }
 
   async call(workload, key, method = "", body = "", { idempotencyKey, timeout = TIMEOUT_MS, headers = {} } = {}) {
-    const deadline = performance.now() + timeout;
-    const query = method === "" ? "" : `?method=${encodeURIComponent(method)}`;
-    const target = `/v1/call/${segment(workload)}/${segment(key)}${query}`;
     const sent = new Headers(headers);
     if (idempotencyKey !== undefined) sent.set("idempotency-key", idempotencyKey);
+    const request = { method: "POST", body, headers: sent };
+    return this.#send(path(workload, key, method), request, timeout, idempotencyKey);
+  }
+
+  async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {} } = {}) {
+    const request = { method: "GET", headers: new Headers(headers), cache: "no-store" };
+    return this.#send(path(workload, key, method), request, timeout);
+  }
+
+  follow(workload, key, method = "", options = {}) {
+    const target = path(workload, key, method);
+    const nodes = [...this.#nodes.slice(this.#current), ...this.#nodes.slice(0, this.#current)];
+    return new Feed(nodes.map((node) => node + target), options);
+  }
+
+  async #send(target, request, timeout, idempotencyKey) {
+    const deadline = performance.now() + timeout;
     let doubt = false;
     let refusals = 0;
     for (let tries = 1; ; tries++) {
       const at = this.#current;
-      const { reply, error, waitMin } = await post(this.#nodes[at] + target, body, sent, deadline);
+      const { reply, error: met, waitMin } = await exchange(this.#nodes[at] + target, request, deadline);
       if (reply) return new Reply(reply.body, reply.headers, tries);
+      const error = request.method === "GET" ? ofQuestion(met) : met;
       doubt ||= error.executed === "unknown";
       const again = error.retryable || (error.executed === "unknown" && idempotencyKey !== undefined);
       if (!again) throw typed(error, doubt, tries);
@@ -125,33 +158,160 @@ export class Client {
   }
 }
 
+/** The state of an object, and what it publishes then. It connects when it is first read. */
+export class Feed {
+  #lastId;
+  #stop = new AbortController();
+  #updates;
+
+  constructor(urls, { after = "", headers = {}, signal, silence = SILENCE_MS, onBreak } = {}) {
+    if (!ID.test(after)) throw new TypeError(`${JSON.stringify(after)} is no id of an event`);
+    this.#lastId = after || undefined;
+    const sent = new Headers(headers);
+    sent.set("accept", "text/event-stream");
+    this.#updates = this.#run(urls, sent, { signal, silence, onBreak });
+  }
+
+  get lastId() {
+    return this.#lastId;
+  }
+
+  close() {
+    this.#stop.abort();
+  }
+
+  next() {
+    return this.#updates.next();
+  }
+
+  return() {
+    // A generator that waits for an event would take `return` only after that.
+    this.close();
+    return this.#updates.return();
+  }
+
+  [Symbol.asyncIterator]() {
+    return this;
+  }
+
+  async *#run(urls, headers, { signal, silence, onBreak }) {
+    signal?.throwIfAborted();
+    const stopped = this.#stop.signal;
+    const close = () => this.close();
+    signal?.addEventListener("abort", close);
+    stopped.addEventListener("abort", () => signal?.removeEventListener("abort", close));
+    try {
+      for (let tries = 1, failures = 0; !stopped.aborted; tries++, failures++) {
+        if (this.#lastId === undefined) headers.delete("last-event-id");
+        else headers.set("last-event-id", this.#lastId);
+        const { error, final, worked, waitMin } = yield* this.#visit(urls[(tries - 1) % urls.length], headers, silence);
+        if (stopped.aborted) break;
+        const told = typed(ofQuestion(error), false, tries);
+        if (final) throw told;
+        onBreak?.(told);
+        if (worked) failures = 0;
+        const own = Math.min(PAUSE_MS * 2 ** failures, PAUSE_MS_MAX) / 2;
+        await sleep(Math.max(own, Math.min(waitMin, RETRY_MS_MAX)) + Math.random() * own, stopped);
+      }
+      signal?.throwIfAborted();
+    } finally {
+      this.close();
+    }
+  }
+
+  /** Yields what one connection brings, and returns how it has ended. */
+  async *#visit(url, headers, silence) {
+    const { origin } = new URL(url);
+    const connection = new Connection(this.#stop.signal, silence);
+    const parser = new Parser();
+    let opened;
+    const ended = (error, final = false) => {
+      const worked = parser.hasTold || (opened !== undefined && performance.now() - opened >= STEADY_MS);
+      return { error, final, worked, waitMin: parser.retry };
+    };
+    try {
+      const response = await connection.open(url, headers);
+      if (response.status !== 200) {
+        const error = problem(origin, response, await connection.rest(REFUSAL_BYTES_MAX));
+        return { error, final: !PASSING.has(response.status) || LASTING.has(error.code), waitMin: retryAfter(response) };
+      }
+      if (mediaType(response.headers) !== "text/event-stream") throw new NoFeed("the answer is no feed");
+      opened = performance.now();
+      for (let bytes; (bytes = await connection.read()); ) {
+        for (const { id, update } of parser.read(bytes)) {
+          this.#stop.signal.throwIfAborted();
+          if (id !== undefined) this.#lastId = id || undefined;
+          if (update) yield update;
+        }
+      }
+      throw new Error(parser.comment || "the feed has ended");
+    } catch (error) {
+      if (!(error instanceof NoFeed)) return ended(unanswered(origin, error, opened !== undefined));
+      const detail = `${origin}: ${error.message}`;
+      return ended({ code: "bad-answer", detail, executed: "no", retryable: false, status: 200 }, true);
+    } finally {
+      connection.close();
+    }
+  }
+}
+
+/** Waits for so many milliseconds, or until the signal. */
+function sleep(ms, signal) {
+  return new Promise((done) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", end);
+      done();
+    };
+    const timer = setTimeout(end, signal.aborted ? 0 : ms);
+    signal.addEventListener("abort", end);
+  });
+}
+
 /** Tries once: a reply, or an error and the milliseconds that the node wants to be left alone. */
-async function post(url, body, headers, deadline) {
+async function exchange(url, request, deadline) {
   const left = Math.max(1, Math.floor(deadline - performance.now()));
-  headers.set("shardloom-timeout-ms", String(Math.max(1, Math.floor(left * NODE_SHARE))));
+  request.headers.set("shardloom-timeout-ms", String(Math.max(1, Math.floor(left * NODE_SHARE))));
   const { origin } = new URL(url);
   let response;
   let content;
   try {
     const signal = AbortSignal.timeout(left);
-    response = await fetch(url, { method: "POST", body, headers, signal, redirect: "manual" });
+    response = await fetch(url, { ...request, signal, redirect: "manual" });
     content = new Uint8Array(await response.arrayBuffer());
   } catch (error) {
-    const code = error.cause?.code ?? error.cause?.errors?.[0]?.code;
-    const detail = `${origin}: ${error.cause?.message || error.message}`;
-    if (!response && UNREACHABLE.has(code)) {
-      return { error: { code: "unreachable", detail, executed: "no", retryable: true }, waitMin: 0 };
-    }
-    return { error: { code: "no-answer", detail, executed: "unknown", retryable: false }, waitMin: 0 };
+    return { error: unanswered(origin, error, response !== undefined), waitMin: 0 };
   }
   if (response.status === 200) return { reply: { body: content, headers: response.headers } };
-  const waitMin = (number(response.headers.get("retry-after")) ?? 0) * 1000;
-  return { error: problem(origin, response, content), waitMin };
+  return { error: problem(origin, response, content), waitMin: retryAfter(response) };
+}
+
+/** Reads an error of `fetch`. */
+function unanswered(origin, error, wasReached) {
+  const code = error.cause?.code ?? error.cause?.errors?.[0]?.code;
+  const detail = `${origin}: ${error.cause?.message || error.message}`;
+  if (!wasReached && UNREACHABLE.has(code)) return { code: "unreachable", detail, executed: "no", retryable: true };
+  return { code: "no-answer", detail, executed: "unknown", retryable: false };
+}
+
+/** A question leaves nothing behind, so it is never in doubt. Sending it again helps unless the request is at fault. */
+function ofQuestion(error) {
+  if (error.executed !== "unknown") return error;
+  const { status = 500 } = error;
+  return { ...error, executed: "no", retryable: status >= 500 || status === 429 };
+}
+
+function retryAfter({ headers }) {
+  return (number(headers.get("retry-after")) ?? 0) * 1000;
+}
+
+function mediaType(headers) {
+  return headers.get("content-type")?.split(";")[0].trim();
 }
 
 /** Reads an error of the API; what is none, as of a proxy on the way, says nothing about the call. */
 function problem(origin, { status, headers }, content) {
-  if (headers.get("content-type")?.split(";")[0].trim() === "application/problem+json") {
+  if (mediaType(headers) === "application/problem+json") {
     const { code, detail, title, executed, retryable, epoch } = parsed(content) ?? {};
     if (["no", "rolled-back", "unknown"].includes(executed) && typeof retryable === "boolean" && code) {
       return { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
@@ -182,6 +342,11 @@ function origin(server) {
     throw new TypeError(`${JSON.stringify(server)} is no URL of a node: http://HOST:PORT is`);
   }
   return url.origin;
+}
+
+function path(workload, key, method) {
+  const query = method === "" ? "" : `?method=${encodeURIComponent(method)}`;
+  return `/v1/call/${segment(workload)}/${segment(key)}${query}`;
 }
 
 /** One part of a path. */

@@ -1,4 +1,4 @@
-"""Calls workloads of a Shardloom cluster over HTTP, through whichever node answers.
+"""Calls, asks and follows workloads of a Shardloom cluster over HTTP, through whichever node answers.
 
     client = Client(["http://127.0.0.1:7080", "http://127.0.0.1:7090"])
     reply = client.call("inventory", "berlin", "show")
@@ -6,6 +6,7 @@
 
 A call is made again only where that is safe: what did not run may run; what may have run is asked for again only under an
 idempotency key, with which the cluster answers as it did the first time. All tries together end by the caller's deadline.
+A question writes nothing, so it is always safe to send again.
 """
 
 from __future__ import annotations
@@ -18,10 +19,30 @@ import socket
 import ssl
 import time
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import quote, urlencode, urlsplit
+
+from shardloom_feed import Break, Feed, NoFeed, Source, Stop, Update
+
+__all__ = [
+    "BadCall",
+    "CallError",
+    "Client",
+    "Conflict",
+    "Executed",
+    "Failed",
+    "Feed",
+    "GuestFault",
+    "InDoubt",
+    "Invalid",
+    "NotFound",
+    "Refused",
+    "Reply",
+    "Unavailable",
+    "Update",
+]
 
 #: What became of a call: it did not run; it ran and nothing of it remains; nobody knows.
 Executed = Literal["no", "rolled-back", "unknown"]
@@ -39,6 +60,16 @@ BACKOFF_S_MAX = 1.0
 TRY_S_MIN = 0.05
 #: Idle connections kept for each node.
 IDLE_MAX = 8
+#: A feed that is silent for so many seconds is broken: the node sends an id every 15 s.
+SILENCE_S = 45.0
+#: The most that is read of a feed at once, and of its refusal.
+READ_BYTES_MAX = 64 << 10
+REFUSAL_BYTES_MAX = 1 << 20
+
+#: What a proxy answers while the node behind it is away or busy.
+_PASSING = (429, 502, 503, 504)
+#: Faults of the workload that have one of those statuses, and do not pass.
+_LASTING = ("guest-timeout", "no-response")
 
 
 @dataclass(frozen=True)
@@ -178,22 +209,70 @@ class Client:
         timeout: float = TIMEOUT_S,
     ) -> Reply:
         """Makes one call; raises a CallError where there is no reply by the deadline, `timeout` seconds from now."""
-        deadline = time.monotonic() + timeout
-        target = f"/v1/call/{quote(workload, safe='')}/{quote(key, safe='')}"
-        if method:
-            target += "?" + urlencode({"method": method}, quote_via=quote)
         sent = dict(headers or {})
         if idempotency_key is not None:
             sent["idempotency-key"] = idempotency_key
         content = body.encode() if isinstance(body, str) else body
+        return self._send(_Request("POST", _target(workload, key, method), sent, content), timeout, idempotency_key)
+
+    def ask(
+        self,
+        workload: str,
+        key: str,
+        method: str = "",
+        *,
+        headers: Mapping[str, str] | None = None,
+        timeout: float = TIMEOUT_S,
+    ) -> Reply:
+        """Asks a question. It writes nothing, so it is sent again where its answer is lost, and is never in doubt."""
+        return self._send(_Request("GET", _target(workload, key, method), headers or {}), timeout, None)
+
+    def follow(
+        self,
+        workload: str,
+        key: str,
+        method: str = "",
+        *,
+        headers: Mapping[str, str] | None = None,
+        after: str | None = None,
+        silence: float = SILENCE_S,
+        on_break: Callable[[CallError], object] | None = None,
+    ) -> Feed:
+        """Follows an object, from its state or from behind the id `after`. Reading raises a CallError where it is refused.
+
+        The feed comes back by itself after each break, or `silence` seconds without a byte; `on_break` is told why.
+        """
+        target, first = _target(workload, key, method), self._current
+        sent = {name.lower(): value for name, value in (headers or {}).items() if name.lower() != "last-event-id"}
+        sent["accept"] = "text/event-stream"
+
+        def node(tries: int) -> _Node:
+            return self._nodes[(first + tries - 1) % len(self._nodes)]
+
+        def read(tries: int, place: str | None, stop: Stop) -> Generator[bytes, None, None]:
+            request = _Request("GET", target, sent if place is None else {**sent, "last-event-id": place})
+            return node(tries).stream(request, silence, stop, tries)
+
+        def ended(tries: int, words: str) -> CallError:
+            return Unavailable("no-answer", f"{node(tries).url}: {words}", executed="no", retryable=True, tries=tries)
+
+        def unfit(tries: int, words: str) -> CallError:
+            return BadCall("bad-answer", f"{node(tries).url}: {words}", executed="no", status=200, tries=tries)
+
+        return Feed(Source(read, ended, unfit), after, on_break)
+
+    def _send(self, request: _Request, timeout: float, idempotency_key: str | None) -> Reply:
+        deadline = time.monotonic() + timeout
         doubt = False
         refusals = 0
         for tries in range(1, self._tries_max + 1):
             at = self._current
-            outcome = self._nodes[at].post(target, content, sent, deadline, tries)
+            outcome = self._nodes[at].exchange(request, deadline, tries)
             if isinstance(outcome, Reply):
                 return outcome
             error, wait_min = outcome
+            if request.verb == "GET":
+                error = _of_question(error, tries)
             doubt = doubt or error.executed == "unknown"
             again = error.retryable or (error.executed == "unknown" and idempotency_key is not None)
             if not again:
@@ -213,7 +292,7 @@ class Client:
         raise _typed(error, doubt, tries)
 
     def close(self) -> None:
-        """Closes idle connections."""
+        """Closes idle connections. Feeds have their own."""
         for node in self._nodes:
             node.close()
 
@@ -224,12 +303,35 @@ class Client:
         self.close()
 
 
+@dataclass(frozen=True)
+class _Request:
+    """A request as it is sent, to whomever."""
+
+    verb: Literal["GET", "POST"]
+    target: str
+    headers: Mapping[str, str]
+    body: bytes | None = None
+
+
+def _target(workload: str, key: str, method: str) -> str:
+    query = "?" + urlencode({"method": method}, quote_via=quote) if method else ""
+    return f"/v1/call/{quote(workload, safe='')}/{quote(key, safe='')}{query}"
+
+
+def _of_question(error: CallError, tries: int) -> CallError:
+    """A question leaves nothing behind, so it is never in doubt. Sending it again helps unless the request is at fault."""
+    if error.executed == "unknown":
+        error.executed = "no"
+        error.retryable = error.status is None or error.status >= 500 or error.status == 429
+    return _typed(error, False, tries)
+
+
 def _typed(error: CallError, doubt: bool, tries: int) -> CallError:
     """The error for the caller. What an earlier try left in doubt stays so, whatever became of the last one."""
     executed: Executed = "unknown" if doubt else error.executed
     otherwise = InDoubt if doubt else Unavailable if error.retryable else BadCall
     kind = _BY_CODE.get(error.code, otherwise)
-    told = {"status": error.status, "retryable": error.retryable, "epoch": error.epoch, "tries": tries}
+    told: dict[str, Any] = {"status": error.status, "retryable": error.retryable, "epoch": error.epoch, "tries": tries}
     return kind(error.code, error.detail, executed=executed, **told)
 
 
@@ -240,31 +342,30 @@ class _Node:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.path not in ("", "/"):
             raise ValueError(f"{url!r} is no URL of a node: http://HOST:PORT is")
-        self._url = url
+        self.url = url
         self._parts = parts
         self._context = ssl_context or (ssl.create_default_context() if parts.scheme == "https" else None)
         self._idle: deque[http.client.HTTPConnection] = deque()
 
-    def post(
-        self, target: str, body: bytes, headers: Mapping[str, str], deadline: float, tries: int
-    ) -> Reply | tuple[CallError, float]:
+    def exchange(self, request: _Request, deadline: float, tries: int) -> Reply | tuple[CallError, float]:
         """Tries once: a reply, or an error and the seconds that the node wants to be left alone."""
         left = deadline - time.monotonic()
         try:
             connection = self._connect(left)
         except OSError as error:
             # Nothing was sent, so another try is safe.
-            return _unanswered("unreachable", f"{self._url}: {error}", "no"), 0.0
+            return _unanswered("unreachable", f"{self.url}: {error}", "no"), 0.0
         left = deadline - time.monotonic()
         node_ms = max(1, int(left * NODE_SHARE * 1000))
         try:
             connection.sock.settimeout(max(left, 0.001))
-            connection.request("POST", target, body, {**headers, "shardloom-timeout-ms": str(node_ms)})
+            headers = {**request.headers, "shardloom-timeout-ms": str(node_ms)}
+            connection.request(request.verb, request.target, request.body, headers)
             response = connection.getresponse()
             content = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
-            return _unanswered("no-answer", f"{self._url}: {error or type(error).__name__}", "unknown"), 0.0
+            return _unanswered("no-answer", f"{self.url}: {error or type(error).__name__}", "unknown"), 0.0
         if response.will_close or len(self._idle) >= IDLE_MAX:
             connection.close()
         else:
@@ -272,7 +373,33 @@ class _Node:
         received = {name.lower(): value for name, value in response.getheaders()}
         if response.status == 200:
             return Reply(content, received, tries)
-        return _problem(self._url, response.status, received, content), _retry_after(received)
+        return _problem(self.url, response.status, received, content), _retry_after(received)
+
+    def stream(self, request: _Request, silence: float, stop: Stop, tries: int) -> Generator[bytes, None, None]:
+        """One connection of a feed, as `Source.read` describes it."""
+        connection = None
+        try:
+            connection = self._connect(silence)
+            connection.sock.settimeout(silence)
+            stop.watch(connection.sock)
+            connection.request(request.verb, request.target, headers=request.headers)
+            with connection.getresponse() as response:
+                received = {name.lower(): value for name, value in response.getheaders()}
+                if response.status != 200:
+                    error = _of_question(_problem(self.url, response.status, received, _refusal(response)), tries)
+                    passes = response.status in _PASSING and error.code not in _LASTING
+                    raise Break(error, _retry_after(received)) if passes else error
+                if _media_type(received) != "text/event-stream":
+                    raise NoFeed("the answer is no feed")
+                yield b""
+                while content := response.read1(READ_BYTES_MAX):
+                    yield content
+        except (OSError, http.client.HTTPException) as cause:
+            code = "unreachable" if connection is None else "no-answer"
+            raise Break(_typed(_unanswered(code, f"{self.url}: {cause}", "no"), False, tries)) from None
+        finally:
+            if connection is not None:
+                connection.close()
 
     def _connect(self, left: float) -> http.client.HTTPConnection:
         while True:
@@ -286,7 +413,8 @@ class _Node:
         if left <= 0:
             raise TimeoutError("the deadline has passed")
         wait = min(left, CONNECT_S_MAX)
-        host, port = self._parts.hostname, self._parts.port
+        host, port = str(self._parts.hostname), self._parts.port
+        connection: http.client.HTTPConnection
         if self._parts.scheme == "https":
             connection = http.client.HTTPSConnection(host, port, timeout=wait, context=self._context)
         else:
@@ -313,9 +441,21 @@ def _unanswered(code: str, detail: str, executed: Executed) -> CallError:
     return CallError(code, detail, executed=executed, retryable=executed == "no")
 
 
+def _refusal(response: http.client.HTTPResponse) -> bytes:
+    """The body of a feed's refusal. Its status holds even if the body breaks off."""
+    try:
+        return response.read(REFUSAL_BYTES_MAX)
+    except (OSError, http.client.HTTPException):
+        return b""
+
+
+def _media_type(headers: Mapping[str, str]) -> str:
+    return headers.get("content-type", "").split(";")[0].strip()
+
+
 def _problem(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:
     """Reads an error of the API; what is none, as of a proxy on the way, says nothing about the call."""
-    if headers.get("content-type", "").split(";")[0].strip() == "application/problem+json":
+    if _media_type(headers) == "application/problem+json":
         try:
             told = json.loads(body)
             executed, retryable = told["executed"], told["retryable"]

@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::header::ACCEPT;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use http_body_util::Full;
@@ -19,6 +20,10 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// How long the node may take, in milliseconds.
 const TIMEOUT_MS: HeaderName = HeaderName::from_static("shardloom-timeout-ms");
+/// Behind which event a feed goes on.
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+/// The media type of a feed.
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
 /// A call of a workload's handler.
 ///
@@ -130,27 +135,54 @@ impl Call {
             headers.insert(IDEMPOTENCY_KEY, HeaderValue::try_from(key).map_err(CallError::unfit)?);
         }
         let path = PathAndQuery::try_from(path).map_err(CallError::unfit)?;
-        Ok(Form { path, headers, body: self.body.clone() })
+        Ok(Form { method: Method::POST, path, headers, body: self.body.clone() })
+    }
+
+    /// The same as a question, which needs no idempotency key.
+    pub(crate) fn question(&self) -> Result<Form, CallError> {
+        if !self.body.is_empty() {
+            return Err(CallError::unfit("a question has no body"));
+        }
+        let mut form = Form { method: Method::GET, ..self.form()? };
+        form.headers.remove(IDEMPOTENCY_KEY);
+        Ok(form)
     }
 }
 
 /// A call as it is sent, to whomever.
 #[derive(Debug, Clone)]
 pub(crate) struct Form {
+    method: Method,
     path: PathAndQuery,
     headers: HeaderMap,
     body: Bytes,
 }
 
 impl Form {
+    /// The question as one that opens a feed, behind this id if there is one.
+    pub(crate) fn of_feed(mut self, after: Option<&str>) -> Result<Form, CallError> {
+        self.headers.insert(ACCEPT, HeaderValue::from_static(EVENT_STREAM));
+        self.headers.remove(LAST_EVENT_ID);
+        if let Some(id) = after {
+            self.headers.insert(LAST_EVENT_ID, HeaderValue::try_from(id).map_err(CallError::unfit)?);
+        }
+        Ok(self)
+    }
+
     /// The request to one node, which may take so long.
     pub(crate) fn request(&self, address: &Address, time: Duration) -> Request<Full<Bytes>> {
-        let mut request = Request::new(Full::new(self.body.clone()));
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = address.at(self.path.clone());
-        *request.headers_mut() = self.headers.clone();
+        let mut request = self.untimed(address);
         let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
         request.headers_mut().insert(TIMEOUT_MS, HeaderValue::from(ms));
+        request
+    }
+
+    /// The request to one node, which takes as long as it sees fit.
+    pub(crate) fn untimed(&self, address: &Address) -> Request<Full<Bytes>> {
+        let mut request = Request::new(Full::new(self.body.clone()));
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = address.at(self.path.clone());
+        *request.headers_mut() = self.headers.clone();
         request
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::address::Address;
 use crate::attempt::{Brought, attempt};
-use crate::call::{Call, Reply};
+use crate::call::{Call, Form, Reply};
 use crate::directory::MapError;
 use crate::error::{CallError, Executed, Reason};
 use crate::known::{MapReader, Shared, all};
@@ -67,15 +67,29 @@ impl Client {
     /// be: nobody will tell. To find out, make it [`Call::idempotent`], keep it, and make it again. The client itself, and all of its other
     /// calls, are as before.
     pub async fn call(&self, call: &Call) -> Result<Reply, CallError> {
-        let form = call.form()?;
+        let repeat = if call.idempotency_key().is_some() { Repeat::Safe } else { Repeat::Unsafe };
+        self.send(call, &call.form()?, repeat).await
+    }
+
+    /// Asks a question: a call that may not write, and waits for no other. It is routed like a call, and always safe to send again.
+    ///
+    /// # Errors
+    /// As [`Client::call`], but never with [`Executed::Unknown`]. A call with a body is no question.
+    ///
+    /// # Cancel safety
+    /// It only reads: it may be dropped at any time.
+    pub async fn ask(&self, question: &Call) -> Result<Reply, CallError> {
+        self.send(question, &question.question()?, Repeat::Safe).await.map_err(CallError::of_question)
+    }
+
+    async fn send(&self, call: &Call, form: &Form, repeat: Repeat) -> Result<Reply, CallError> {
         let inner = &*self.inner;
         let whole = call.deadline.unwrap_or(inner.settings.deadline);
         let deadline = Instant::now() + whole;
-        let repeat = if call.idempotency_key().is_some() { Repeat::Safe } else { Repeat::Unsafe };
         let mut retry = Retry::new(repeat, inner.settings.attempts_max, inner.settings.attempt_time_max);
         let mut attempts = 0;
         loop {
-            let order = inner.order(call);
+            let order = self.order(call);
             for (index, address) in order.iter().enumerate() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
@@ -83,8 +97,8 @@ impl Client {
                     return Err(CallError { reason: Reason::Deadline(whole), executed });
                 }
                 attempts += 1;
-                let brought = attempt(&inner.pool, address, &form, retry.attempt_time(left)).await;
-                inner.learn(call, address, &brought);
+                let brought = attempt(&inner.pool, address, form, retry.attempt_time(left)).await;
+                self.learn(call, address, &brought);
                 let (ended, reason) = match brought.outcome {
                     Ok(reply) => return Ok(Reply { attempts, ..reply }),
                     Err(unanswered) => unanswered,
@@ -111,29 +125,31 @@ impl Client {
     pub fn owner(&self, workload: &str, key: &str) -> Option<Address> {
         self.inner.known.lock().owners.owner_address(workload, key).cloned()
     }
-}
 
-impl Inner {
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.inner.pool
+    }
+
     /// Whom to ask, in which order.
-    fn order(&self, call: &Call) -> Vec<Address> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn order(&self, call: &Call) -> Vec<Address> {
+        let turn = self.inner.turn.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
-        let known = self.known.lock();
+        let known = self.inner.known.lock();
         let owner = known.owners.owner_address(&call.workload, &call.key);
-        if let (None, Some(map)) = (owner, &self.map) {
+        if let (None, Some(map)) = (owner, &self.inner.map) {
             map.read_soon(now);
         }
-        known.rests.order(owner, &all(&self.settings.nodes, &known.owners), turn, now)
+        known.rests.order(owner, &all(&self.inner.settings.nodes, &known.owners), turn, now)
     }
 
     /// Takes note of what an attempt tells about the cluster.
-    fn learn(&self, call: &Call, address: &Address, brought: &Brought) {
+    pub(crate) fn learn<T>(&self, call: &Call, address: &Address, brought: &Brought<T>) {
         let now = Instant::now();
-        let mut known = self.known.lock();
+        let mut known = self.inner.known.lock();
         match &brought.outcome {
             Err((_, Reason::Unreachable { .. } | Reason::Lost { .. })) => {
                 known.rests.unreachable(address, now);
-                if let Some(map) = &self.map {
+                if let Some(map) = &self.inner.map {
                     map.read_soon(now);
                 }
             }

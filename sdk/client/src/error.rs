@@ -111,8 +111,9 @@ impl CallError {
     pub fn is_retryable(&self) -> bool {
         self.executed == Executed::No
             && match &self.reason {
-                Reason::Problem(problem) => problem.retryable,
-                Reason::Unreachable { .. } | Reason::Deadline(_) => true,
+                Reason::Problem(problem) => problem.retryable || problem.executed == Executed::Unknown,
+                Reason::Unreachable { .. } | Reason::Lost { .. } | Reason::Deadline(_) => true,
+                Reason::Strange { status, .. } => matches!(status, 429 | 500..),
                 _ => false,
             }
     }
@@ -130,6 +131,14 @@ impl CallError {
         match &self.reason {
             Reason::Problem(problem) => Some(&problem.code),
             _ => None,
+        }
+    }
+
+    /// A question leaves nothing behind, so it is never in doubt.
+    pub(crate) fn of_question(self) -> CallError {
+        match self.executed {
+            Executed::Unknown => CallError { executed: Executed::No, ..self },
+            Executed::No | Executed::RolledBack => self,
         }
     }
 

@@ -70,18 +70,59 @@ impl Pool {
         time: Duration,
     ) -> Result<Response<Bytes>, NoAnswer> {
         let exchange = async {
-            let response = (self.send)(request).await.map_err(|error| match error.is_connect() {
-                true => NoAnswer::NotSent(whole(&error)),
-                false => NoAnswer::Lost(whole(&error)),
-            })?;
-            let (head, body) = response.into_parts();
+            let (head, body) = self.head(request).await?.into_parts();
             let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
             let body = body.map_err(|error| NoAnswer::Lost(format!("the answer broke off: {error}")))?;
             Ok(Response::from_parts(head, body.to_bytes()))
         };
-        let late = |_| NoAnswer::Lost(format!("no answer within {} ms", time.as_millis()));
-        tokio::time::timeout(time, exchange).await.map_err(late)?
+        within(time, exchange).await
     }
+
+    /// Sends a request and waits for the head of its answer, at most for so long.
+    ///
+    /// # Cancel safety
+    /// As [`Pool::exchange`].
+    pub(crate) async fn open(
+        &self,
+        request: Request<Full<Bytes>>,
+        time: Duration,
+    ) -> Result<Response<Flow>, NoAnswer> {
+        Ok(within(time, self.head(request)).await?.map(Flow))
+    }
+
+    async fn head(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, NoAnswer> {
+        (self.send)(request).await.map_err(|error| match error.is_connect() {
+            true => NoAnswer::NotSent(whole(&error)),
+            false => NoAnswer::Lost(whole(&error)),
+        })
+    }
+}
+
+/// A body that is read as it comes. Dropping it before its end closes the connection.
+pub(crate) struct Flow(Incoming);
+
+impl Flow {
+    /// The next bytes; none at the end.
+    ///
+    /// # Cancel safety
+    /// It may be dropped at any time: no bytes are lost.
+    pub(crate) async fn read(&mut self) -> Result<Option<Bytes>, String> {
+        let frame = self.0.frame().await.transpose().map_err(|error| whole(&error))?;
+        Ok(frame.and_then(|frame| frame.into_data().ok()))
+    }
+
+    /// The whole body; nothing if it breaks off, or has more bytes or takes longer than this.
+    pub(crate) async fn rest(self, bytes_max: usize, time: Duration) -> Bytes {
+        match tokio::time::timeout(time, Limited::new(self.0, bytes_max).collect()).await {
+            Ok(Ok(body)) => body.to_bytes(),
+            Ok(Err(_)) | Err(_) => Bytes::new(),
+        }
+    }
+}
+
+async fn within<T>(time: Duration, answer: impl Future<Output = Result<T, NoAnswer>>) -> Result<T, NoAnswer> {
+    let late = |_| NoAnswer::Lost(format!("no answer within {} ms", time.as_millis()));
+    tokio::time::timeout(time, answer).await.map_err(late)?
 }
 
 /// An error with all that it rests on.

@@ -8,6 +8,12 @@ use crate::error::Executed;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// The longest pause of the client's own: about an election.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The longest pause before a feed's first new try: its follower hardly notices.
+const FEED_PAUSE_FIRST: Duration = Duration::from_millis(200);
+/// The longest pause of a feed's own. It never gives up, so it comes more seldom than a call.
+const FEED_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The longest wait that a node or a proxy can ask of a feed.
+const FEED_WAIT_MAX: Duration = Duration::from_hours(24);
 
 /// How an attempt ended that has not brought an answer of the workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,6 +152,12 @@ impl Retry {
     }
 }
 
+/// The pause after a feed's break, when it has failed so often before since it last worked: never shorter than what was `asked` for.
+pub(crate) fn feed_pause(failures: u32, asked: Duration, dice: u32) -> Duration {
+    let half = FEED_PAUSE_FIRST.saturating_mul(1 << failures.min(10)).min(FEED_PAUSE_MAX) / 2;
+    asked.clamp(half, FEED_WAIT_MAX) + half.mul_f64(f64::from(dice) / f64::from(u32::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -206,6 +218,15 @@ mod tests {
         }
         let late = Moment { time_left: PAUSE_MAX, ..ALONE };
         assert_eq!(call.after(Ended::NotSent, late), Next::Stop(Executed::No));
+    }
+
+    #[test]
+    fn pauses_of_a_feed_grow_and_jitter_and_heed_what_is_asked() {
+        let pauses = |dice| [0, 1, 4, 5, u32::MAX].map(|n| feed_pause(n, Duration::ZERO, dice).as_millis());
+        assert_eq!(pauses(0), [100, 200, 1600, 2500, 2500]);
+        assert_eq!(pauses(u32::MAX), [200, 400, 3200, 5000, 5000]);
+        assert_eq!(feed_pause(0, Duration::from_secs(9), u32::MAX), Duration::from_millis(9100));
+        assert_eq!(feed_pause(0, Duration::MAX, 0), FEED_WAIT_MAX);
     }
 
     #[test]

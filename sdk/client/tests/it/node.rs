@@ -1,12 +1,14 @@
 //! A node of the test's own: it listens, counts what it gets, and answers what it was told to.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use http::{HeaderMap, Method, Request, Response};
+use http_body_util::{BodyExt, Either, Full};
+use hyper::body::{Body, Frame, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -27,6 +29,16 @@ pub(crate) enum Answer {
     HangUp,
     /// Takes it, and says nothing as long as the test lasts.
     Silence,
+    /// Opens a feed with these lines.
+    Events(String, Then),
+}
+
+/// What a feed does after its lines.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Then {
+    End,
+    Break,
+    Stay,
 }
 
 /// A node; it ends with the test.
@@ -41,11 +53,13 @@ pub(crate) struct Node {
 struct Seen {
     calls: Vec<Call>,
     connections: usize,
+    closed: usize,
 }
 
 /// A call that came to a node.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
+    pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -81,9 +95,11 @@ impl Node {
                 let (seen, script) = (Arc::clone(&shared), Arc::clone(&script));
                 let service =
                     service_fn(move |request| answer(request, Arc::clone(&seen), Arc::clone(&script)));
+                let seen = Arc::clone(&shared);
                 connections.spawn(async move {
                     // It ends with an error where the script hangs up.
                     let _ = http1::Builder::new().serve_connection(TokioIo::new(io), service).await;
+                    seen.lock().expect("no script panics").closed += 1;
                 });
             }
         });
@@ -100,6 +116,11 @@ impl Node {
         self.seen.lock().expect("no script panics").connections
     }
 
+    /// How many of them have ended.
+    pub(crate) fn closed(&self) -> usize {
+        self.seen.lock().expect("no script panics").closed
+    }
+
     /// The base URL.
     pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
@@ -113,13 +134,18 @@ async fn answer(
     request: Request<Incoming>,
     seen: Arc<Mutex<Seen>>,
     script: Script,
-) -> Result<Response<Full<Bytes>>, HangUp> {
+) -> Result<Response<Either<Full<Bytes>, Lines>>, HangUp> {
     let (head, body) = request.into_parts();
     let path = head.uri.path_and_query().map_or_else(String::new, ToString::to_string);
     let body = body.collect().await.map_err(|_| HangUp)?.to_bytes();
     let before = {
         let mut seen = seen.lock().expect("no script panics");
-        seen.calls.push(Call { path: path.clone(), headers: head.headers, body: body.clone() });
+        seen.calls.push(Call {
+            method: head.method,
+            path: path.clone(),
+            headers: head.headers,
+            body: body.clone(),
+        });
         seen.calls.len() - 1
     };
     let response = Response::builder();
@@ -146,8 +172,46 @@ async fn answer(
         Answer::Words(status, words) => response.status(status).body(Full::new(words.into())),
         Answer::HangUp => return Err(HangUp),
         Answer::Silence => std::future::pending().await,
+        Answer::Events(lines, then) => {
+            let body = Either::Right(Lines { lines: Some(lines.into()), is_flushed: false, then });
+            return Ok(response
+                .header("content-type", "text/event-stream")
+                .body(body)
+                .expect("it is a response"));
+        }
     };
-    Ok(response.expect("what scripts say makes a response"))
+    Ok(response.expect("what scripts say makes a response").map(Either::Left))
+}
+
+/// The body of a feed.
+struct Lines {
+    lines: Option<Bytes>,
+    is_flushed: bool,
+    then: Then,
+}
+
+impl Body for Lines {
+    type Data = Bytes;
+    type Error = HangUp;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HangUp>>> {
+        if let Some(lines) = self.lines.take() {
+            return Poll::Ready(Some(Ok(Frame::data(lines))));
+        }
+        // The server writes what it has only when the body waits.
+        if !std::mem::replace(&mut self.is_flushed, true) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        match self.then {
+            Then::End => Poll::Ready(None),
+            Then::Break => Poll::Ready(Some(Err(HangUp))),
+            Then::Stay => Poll::Pending,
+        }
+    }
 }
 
 /// The connection closes without an answer.
