@@ -12,7 +12,7 @@
 //! | `who` | none | answers with who calls |
 //! | `move` | none | moves 1 from one row to another |
 //! | `sum` | a decimal, or none | reads the one row so many times, then the other, and answers with their sum |
-//! | `talk` | `join`, or any | for sockets. It opens as `view`; `join` notes and publishes the socket as `joined`; all else is `add` |
+//! | `talk` | `join`, `notes`, or any | for sockets. It opens as `view`; `join` notes and publishes the socket as `joined`; `notes` is that method; all else is `add` |
 //! | `left` | none | is told of the end of a socket that has joined; notes and publishes it as `left` |
 //! | `notes` | none | answers with what is noted, a line each |
 
@@ -35,6 +35,7 @@ impl Guest for Live {
                 note("joined", socket)?;
                 return Ok(reply(socket, &[("shardloom-when-closed", "left")]));
             }
+            ("talk", _) if body == "notes" => text("notes"),
             ("left", Some(socket)) => note("left", socket)?,
             ("add" | "talk", _) => add(&body)?,
             ("get", _) => number("count").to_string(),

@@ -76,7 +76,7 @@ pub struct Deploy {
     /// calls of the same key have written. Left out, the shard's.
     #[arg(long, value_name = "shard|object")]
     state_scope: Option<StateScope>,
-    /// A method that writes nothing, or GET for a component of wasi:http: its calls for one key run beside each other. For keys
+    /// A method that writes nothing, or GET for a component of wasi:http: its calls are questions, and wait for no other call. For keys
     /// with a state of their own; may be repeated.
     #[arg(long, value_name = "METHOD")]
     read_only: Vec<String>,
@@ -102,9 +102,9 @@ pub struct Deploy {
     /// own responses say so themselves. May be repeated.
     #[arg(long, value_name = "ORIGIN")]
     origin: Vec<Origin>,
-    /// A host that the component may send requests to, as http:HOST or http:HOST:PORT, or a workload that it may send messages to,
-    /// as call:WORKLOAD; may be repeated.
-    #[arg(long, value_name = "http:HOST|call:WORKLOAD")]
+    /// A host that the component may send requests to, as http:HOST or http:HOST:PORT, a workload that it may send messages to,
+    /// as call:WORKLOAD, or one that it may ask, as ask:WORKLOAD; may be repeated.
+    #[arg(long, value_name = "http:HOST|call:WORKLOAD|ask:WORKLOAD")]
     grant: Vec<Grant>,
     /// Run the new version on this share of the shards only, beside the current one, until it is promoted or rolled back.
     #[arg(long, value_name = "PERCENT")]

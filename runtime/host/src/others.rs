@@ -2,8 +2,7 @@
 
 use futures::future::BoxFuture;
 use shardloom_protocol::live::{Event, ObjectName};
-
-use crate::guest::Place;
+use shardloom_sharding::ids::{Epoch, ShardId};
 
 /// A question of a handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +20,8 @@ pub struct Ask {
 /// Why a question has no answer, in words for whoever has written the guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unanswered {
+    /// The object can get no such question.
+    Invalid(String),
     /// The workload may not ask that.
     Refused(String),
     /// The object does not want to answer.
@@ -37,6 +38,6 @@ pub trait Others: Send + Sync {
     /// Dropping the future gives the question up.
     fn ask(&self, ask: Ask) -> BoxFuture<'static, Result<Vec<u8>, Unanswered>>;
 
-    /// Has the followers of a key told a hint, if there are any and there is room.
-    fn hint(&self, place: &Place, key: &str, hint: Event);
+    /// Has the followers of an object on this shard told a hint, if there are any and there is room.
+    fn hint(&self, at: (ShardId, Epoch), object: ObjectName, hint: Event);
 }

@@ -2,7 +2,7 @@
 
 use shardloom_objects::bounds::Refused;
 use shardloom_objects::feed::{check_followed, check_hint};
-use shardloom_protocol::live::{Entry, Event};
+use shardloom_protocol::live::{Entry, Event, ObjectName};
 
 use crate::bindings::shard_handler::shardloom::shard::feed as wit;
 use crate::guest::Guest;
@@ -25,7 +25,8 @@ impl wit::Host for Guest {
         let checked = self.purpose.allows("hint").and(check_followed(&self.key)).and(check_hint(&hint));
         let told = told(self.stage.within(|_| Ok(checked))?);
         if let (Ok(()), Some(others)) = (&told, &self.others) {
-            others.hint(&self.place, &self.key, hint);
+            let object = ObjectName { workload: self.place.workload.to_string(), key: self.key.clone() };
+            others.hint((self.place.shard, self.place.epoch), object, hint);
         }
         Ok(told)
     }

@@ -31,6 +31,7 @@ impl wit::Host for Guest {
         let to = ObjectName { workload: workload.unwrap_or_else(|| from.workload.clone()), key };
         let answer = others.ask(Ask { from, to, method, body });
         Ok(answer.await.map_err(|unanswered| match unanswered {
+            Unanswered::Invalid(words) => AskError::Invalid(words),
             Unanswered::Refused(words) => AskError::Refused(words),
             Unanswered::Declined(words) => AskError::Declined(words),
             Unanswered::Failed(words) => AskError::Failed(words),

@@ -262,19 +262,14 @@ pub fn looked(key: &str, timer: &Timer, followers: Followers, now: u64) -> Resul
     alarm_of(key).write(Some(&next))
 }
 
-/// Whether a row has the entries of a call. These count towards no bound of the state.
-pub fn has_entries(row: &[u8]) -> bool {
-    row.starts_with(&EVENTS)
-}
-
-/// Whether a row is a feed's. No backup has these.
+/// Whether a row is a feed's. These count towards no bound of the state, and no backup has them.
 pub fn is_of_feed(row: &[u8]) -> bool {
     let timer = match row.first() {
         Some(&TIMERS) => TimerName::of_row(row),
         Some(&DUE) => due_row(row).map(|(_, timer)| timer),
         _ => None,
     };
-    row.starts_with(&HEADS) || has_entries(row) || timer.is_some_and(|timer| timer.name == FOLLOWED)
+    row.starts_with(&HEADS) || row.starts_with(&EVENTS) || timer.is_some_and(|timer| timer.name == FOLLOWED)
 }
 
 fn by_chance(rules: impl Rules, word: u32) -> u32 {

@@ -148,6 +148,12 @@ impl Topics {
         Topics(list.split(',').map(str::trim).filter(|topic| !topic.is_empty()).map(str::to_owned).collect())
     }
 
+    /// A number that is the same for the same topics, and hardly ever for others (FNV-1a).
+    pub fn digest(&self) -> u32 {
+        let bytes = self.0.iter().flat_map(|topic| topic.bytes().chain([b',']));
+        bytes.fold(0x811c_9dc5, |digest, byte| (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    }
+
     fn has(&self, topic: &str) -> bool {
         topic == ALL_TOPICS || self.0.contains(ALL_TOPICS) || self.0.contains(topic)
     }

@@ -106,7 +106,7 @@ pub(crate) const ERASED: [u8; 2] = [Kind::BesideValue as u8, 6];
 /// The lowest level of formats whose builds know them.
 pub const ERASED_SINCE: u32 = 9;
 /// Begins the heads of [feeds](crate::feed).
-pub(crate) const HEADS: [u8; 2] = [Kind::BesideValue as u8, 7];
+pub const HEADS: [u8; 2] = [Kind::BesideValue as u8, 7];
 /// Begins the rows with their events.
 pub const EVENTS: [u8; 2] = [Kind::BesideValue as u8, 8];
 /// Begins the rows of [sockets](crate::sockets).

@@ -131,3 +131,19 @@ fn row(key: &str, socket: SocketId) -> Bytes {
 fn alarm_of(key: &str) -> TimerName<'_> {
     TimerName { key, name: SOCKETS }
 }
+
+#[cfg(test)]
+mod tests {
+    use shardloom_sharding::protocol::rules::AllRules;
+
+    use super::*;
+    use crate::memory::Rows;
+
+    #[test]
+    fn the_row_of_a_socket_stays_as_backups_have_it() {
+        let turn = SocketTurn { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
+        let row = watched(AllRules, &Rows::default(), ("b7", turn), ("left", 0)).unwrap().remove(0);
+        assert_eq!(row.key, [&b"\x0f\x09b7\0"[..], &[0; 14], &[1, 2]].concat());
+        assert_eq!(row.value.unwrap(), b"\x01\x07\x04left"[..]);
+    }
+}

@@ -118,6 +118,8 @@ pub enum Question {
         node: NodeId,
         /// The last place that it knows.
         after: Option<EventId>,
+        /// Whether its node asks again, and not the client: that counts towards no bound on calls in a time.
+        is_again: bool,
     },
     /// The handler of this object asks.
     Object(ObjectName),

@@ -1,15 +1,18 @@
 //! `cargo xtask bench`: the measurements that the promises are held against.
 
+mod beside;
 mod client;
 mod connection;
 mod failover;
 mod figures;
+mod followers;
 mod messages;
 mod moving;
 mod moving_load;
 mod neighbours;
 mod placement;
 mod probe;
+mod questions;
 mod requests;
 mod rolling;
 mod scale;
@@ -48,6 +51,8 @@ enum What {
     Scale(scale::Scale),
     Timers(timers::Timers),
     Messages(messages::Messages),
+    Followers(followers::Followers),
+    Questions(questions::Questions),
     Move(moving::Move),
     Placement(placement::Placement),
     /// Fifty nodes and ten thousand shards in one process: the first map, the death of a node, memory.
@@ -68,6 +73,8 @@ impl Bench {
             What::Scale(scale) => scale.run(),
             What::Timers(timers) => timers.run(),
             What::Messages(messages) => messages.run(),
+            What::Followers(followers) => followers.run(),
+            What::Questions(questions) => questions.run(),
             What::Move(moving) => moving.run(),
             What::Placement(placement) => placement.run(),
             What::Fifty => {

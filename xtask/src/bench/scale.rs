@@ -120,16 +120,17 @@ fn fill(cluster: &Cluster) -> Result<()> {
     })
 }
 
+/// What a process has in memory, in KiB.
+pub(super) fn resident_kib(pid: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
+    Ok(line.trim().trim_end_matches(" kB").parse()?)
+}
+
 /// What each node's process has in memory, in MiB.
 pub(super) fn resident_mib(cluster: &Cluster) -> Result<Vec<u64>> {
     cluster
         .running()
-        .map(|node| {
-            let pid = node.pid().context("a node does not run")?;
-            let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-            let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
-            let kib: u64 = line.trim().trim_end_matches(" kB").parse()?;
-            Ok(kib / 1024)
-        })
+        .map(|node| Ok(resident_kib(node.pid().context("a node does not run")?)? / 1024))
         .collect()
 }

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::http::Reply;
 
-use super::cases::Talk;
 use super::follower::{Follower, Told};
 use super::style::{Refusal, Style};
+use super::talk::Talk;
 
 /// A handler gets the answer of another object, or hears why there is none. It does so with state of either scope.
 pub(super) fn handlers_ask(talk: &Talk<'_>) -> Result<()> {

@@ -8,6 +8,7 @@ mod follower;
 mod languages;
 mod live;
 mod style;
+mod talk;
 
 use std::path::PathBuf;
 
@@ -16,9 +17,10 @@ use clap::Args;
 use shardloom_harness::cluster::{Cluster, Options};
 use shardloom_harness::{artefacts, cluster};
 
-use self::cases::{CASES, Talk};
+use self::cases::CASES;
 use self::languages::{Built, LANGUAGES};
 use self::style::Style;
+use self::talk::Talk;
 use crate::wasm_target::Toolchain;
 use crate::{step, wasm_target};
 

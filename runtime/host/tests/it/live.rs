@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use shardloom_host::{Ask, CallEnd, HandlerInstance, Others, Place, Purpose, Request, Setting, Unanswered};
+use shardloom_host::{Ask, CallEnd, HandlerInstance, Others, Purpose, Request, Setting, Unanswered};
 use shardloom_objects::feed;
 use shardloom_objects::memory::Rows;
-use shardloom_protocol::live::Event;
+use shardloom_protocol::live::{Event, ObjectName};
+use shardloom_sharding::ids::{Epoch, ShardId};
 
 use crate::fixture::{Fixture, ample_time};
 
@@ -25,7 +26,7 @@ impl Others for Echo {
         .boxed()
     }
 
-    fn hint(&self, _: &Place, key: &str, hint: Event) {
+    fn hint(&self, _: (ShardId, Epoch), ObjectName { key, .. }: ObjectName, hint: Event) {
         self.0.lock().unwrap().push(format!("{key} {} {}", hint.topic, hint.data));
     }
 }

@@ -8,6 +8,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use shardloom_cluster::shards::state::Earlier;
 use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::feed::is_of_feed;
+use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::timers::DUE;
 use shardloom_objects::{replies, rows};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::shard_file::StateRow;
@@ -156,7 +159,7 @@ impl From<StateError> for NotWritten {
 pub struct WorkloadState {
     rows: Arc<dyn ShardState>,
     namespace: Arc<str>,
-    /// Bytes of kept replies and events, once they are counted: they are the host's, and no part of the quota.
+    /// Bytes of kept replies and feeds, once they are counted: they are the host's, and no part of the quota.
     replies_bytes: OnceLock<AtomicI64>,
 }
 
@@ -169,7 +172,7 @@ impl WorkloadState {
         WorkloadState { rows, namespace, replies_bytes: OnceLock::new() }
     }
 
-    /// Whether [`StateView::bytes`] leaves kept replies and events out.
+    /// Whether [`StateView::bytes`] leaves kept replies and feeds out.
     pub fn has_counted_replies(&self) -> bool {
         self.replies_bytes.get().is_some()
     }
@@ -182,24 +185,40 @@ impl WorkloadState {
         if self.has_counted_replies() {
             return Ok(());
         }
-        let mut bytes = 0;
-        let kinds =
-            [(&[replies::KINDS.start][..], &[replies::KINDS.end][..]), (&rows::EVENTS, &rows::WATCHED)];
-        for (start, end) in kinds {
-            let mut start = Bytes::copy_from_slice(start);
-            while let page @ [.., (last, _)] =
-                &self.scan_keys(&start, Some(end), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?[..]
-            {
-                bytes += page.iter().map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
-                start = rows::after(last);
-                tokio::task::yield_now().await;
-            }
+        let mut bytes = self.count(&[replies::KINDS.start], &[replies::KINDS.end], |_| true).await?;
+        let of_feeds = self.count(&rows::HEADS, &rows::WATCHED, |_| true).await?;
+        if of_feeds > 0 {
+            bytes += of_feeds + self.count(&[TIMERS], &[DUE + 1], is_of_feed).await?;
         }
         let _ = self.replies_bytes.set(AtomicI64::new(bytes));
         Ok(())
     }
 
-    /// By how many bytes these changes of kept replies and events, each of another row, raise that count.
+    /// Bytes of those rows in a range that count.
+    async fn count(&self, start: &[u8], end: &[u8], counts: fn(&[u8]) -> bool) -> Result<i64, StateError> {
+        let (mut bytes, mut start) = (0, Bytes::copy_from_slice(start));
+        while let page @ [.., (last, _)] =
+            &self.scan_keys(&start, Some(end), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?[..]
+        {
+            let counted = page.iter().filter(|(key, _)| counts(key));
+            bytes += counted.map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
+            start = rows::after(last);
+            tokio::task::yield_now().await;
+        }
+        Ok(bytes)
+    }
+
+    /// By how many bytes the rows of feeds among these changes raise that count.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn growth_of_feeds(&self, changes: &[Change]) -> Result<i64, StateError> {
+        let of_feeds = changes.iter().filter(|change| self.has_counted_replies() && is_of_feed(&change.key));
+        let writes = of_feeds.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
+        self.growth_of_replies(&writes.collect::<Vec<_>>())
+    }
+
+    /// By how many bytes these changes of kept replies, each of another row, raise that count.
     ///
     /// # Errors
     /// The state cannot be read.
@@ -214,7 +233,7 @@ impl WorkloadState {
 
     /// Notes that they are written.
     pub fn note_replies(&self, growth: i64) {
-        if let Some(bytes) = self.replies_bytes.get() {
+        if let Some(bytes) = self.replies_bytes.get().filter(|_| growth != 0) {
             bytes.fetch_add(growth, Ordering::Relaxed);
         }
     }

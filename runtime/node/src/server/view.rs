@@ -113,10 +113,16 @@ pub struct Standing {
     access: Arc<AccessTokens>,
 }
 
+impl Standing {
+    /// Whether the workload runs as it did under another. That is all that matters to who has shown no token.
+    pub fn runs_as(&self, other: &Standing) -> bool {
+        self.activation == other.activation
+    }
+}
+
 impl PartialEq for Standing {
     fn eq(&self, other: &Standing) -> bool {
-        self.activation == other.activation
-            && (Arc::ptr_eq(&self.access, &other.access) || self.access == other.access)
+        self.runs_as(other) && (Arc::ptr_eq(&self.access, &other.access) || self.access == other.access)
     }
 }
 

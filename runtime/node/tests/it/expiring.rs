@@ -114,3 +114,18 @@ async fn values_with_long_keys_that_expire_together_go_in_batches_that_the_log_t
     until("all are removed", || state.scan("w", &[0], Some(&[1]), 1, 0).unwrap().is_empty()).await;
     until("nothing is left of them", || own_rows(&world, "a") == 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_question_sees_no_value_after_its_time_where_neither_a_call_nor_a_timer_comes() {
+    let world = World::start(1).await;
+    let client = world.client(0);
+    let component = client.upload(&guest("timed")).await;
+    let manifest = json!({ "component": component, "state_scope": "object", "read_only": ["kept"] });
+    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
+    assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
+    call(&client, "a", "keep", "far 3600000 1").await;
+    call(&client, "a", "keep", "gone 300 1").await;
+    kept(&client, "a", "gone", "-").await;
+    assert_eq!(call(&client, "a", "kept", "far").await, "1");
+    assert_eq!(own_rows(&world, "a"), 2 + 2, "the log has decided");
+}

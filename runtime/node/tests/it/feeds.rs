@@ -5,13 +5,14 @@ use serde_json::json;
 use shardloom::server::limits::Limits;
 use shardloom::server::state::ShardState;
 use shardloom_objects::feed::CALLS_KEPT;
+use shardloom_sharding::key::shard_of_str;
 
 use crate::client::key_of;
 use crate::link::Link;
 use crate::live::{Follower, ask, call, deploy, room};
 use crate::views::commit;
 use crate::waiting::until;
-use crate::world::{World, patient};
+use crate::world::{SHARDS, World, patient};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_gets_the_state_and_then_the_events_and_hints_of_its_topics() {
@@ -48,10 +49,11 @@ async fn a_client_goes_on_through_another_node_or_gets_the_state_again() {
     let place = format!("last-event-id: {}\r\n", first.id);
     call(&client, &key, "add", "").await;
     Follower::of(&world, 2, &key, &place).await.expect(&["said b", "added 1"]).await;
+    Follower::of(&world, 2, &key, &format!("{place}x-topics: added\r\n")).await.expect(&["state 1"]).await;
     for _ in 0..CALLS_KEPT {
         call(&client, &key, "add", "").await;
     }
-    for place in [&*place, "last-event-id: 65.0-00000000\r\n", "last-event-id: nonsense\r\n"] {
+    for place in [&*place, "last-event-id: 65.0-00000000-00000000\r\n", "last-event-id: nonsense\r\n"] {
         Follower::of(&world, 2, &key, place).await.expect(&["state 65"]).await;
     }
 }
@@ -156,14 +158,47 @@ async fn followers_are_counted_apart_and_one_too_many_is_told_to_come_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_take_nothing_of_the_quota() {
+async fn feeds_take_nothing_of_the_quota() {
     let (world, key, shard) = room().await;
     let client = world.client(0);
     deploy(&client, "w", json!({ "limits": { "state_bytes": 1_000 } })).await;
+    let neighbours =
+        (0..).map(|number| format!("{number:0400}")).filter(|key| shard_of_str(key, SHARDS) == shard);
     let _follower = Follower::of(&world, 1, &key, "").await;
-    for _ in 0..5 {
+    // Some before the rows are counted, and some after.
+    for neighbour in neighbours.take(5) {
+        Follower::of(&world, 1, &neighbour, "").await.expect(&["state 0"]).await;
         call(&client, &key, "add", &"x".repeat(2_000)).await;
     }
     assert!(world.state(shard).bytes("w") > 10_000);
     assert_eq!(ask(&client, &key, "get").await.text(), "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_has_the_state_and_no_event() {
+    let (world, key, shard) = room().await;
+    let (client, _follower) = (world.client(0), Follower::of(&world, 1, &key, "").await);
+    call(&client, &key, "add", "a secret").await;
+    let backup = client.admin("GET", &format!("/v1/admin/backup/shards/{shard}"), b"").await;
+    let text = String::from_utf8_lossy(&backup.body);
+    assert_eq!(
+        (text.matches(&key).count(), text.contains("count"), text.contains("a secret")),
+        (1, true, false)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_that_are_asked_again_use_up_no_bound_and_wait_for_no_other_object() {
+    let (world, key, shard) = room().await;
+    let (client, other) = (world.client(0), key_of(&world, 1));
+    let mut stuck = Vec::new();
+    for _ in 0..70 {
+        stuck.push(Follower::of(&world, 2, &key, "").await);
+    }
+    let mut follower = Follower::of(&world, 2, &other, "").await;
+    world.hold(0, [shard]);
+    deploy(&client, "w", json!({ "key_limits": ["=2/min"] })).await;
+    call(&client, &other, "ban", "eve").await;
+    call(&client, &other, "add", "").await;
+    follower.expect(&["state 0", "banned eve", "added 1"]).await;
 }

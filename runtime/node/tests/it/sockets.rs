@@ -133,3 +133,18 @@ async fn pages_of_other_origins_open_none_and_a_token_comes_as_a_subprotocol() {
     socket.say("hello").await;
     assert!(socket.next().await == "0" && socket.next().await.starts_with('1'));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_reply_comes_whole_and_a_read_only_method_writes_nothing() {
+    let (world, key, _) = room().await;
+    let (client, user) = (world.client(0), "ä".repeat(20_000));
+    call(&client, &key, "ban", &user).await;
+    deploy(&client, "w", json!({ "read_only": ["talk"] })).await;
+    let mut socket = Socket::open(&world, &key, None).await.unwrap();
+    socket.next().await;
+    socket.say("hello").await;
+    assert!(socket.next().await.contains("--read-only talk"));
+    deploy(&client, "w", json!({})).await;
+    socket.say("notes").await;
+    assert_eq!(socket.next().await, format!("banned {user}\n"));
+}

@@ -10,7 +10,7 @@ mod nats;
 mod ours;
 mod redis;
 mod restate;
-mod server;
+pub(super) mod server;
 mod spent;
 
 use std::collections::BTreeMap;

@@ -82,6 +82,17 @@ impl Errand {
         matches!(self, Errand::Question(question) if matches!(**question, Question::Object(_) | Question::Admin))
     }
 
+    /// Whether a client has it done, so that it counts towards the bounds on calls for its key.
+    pub fn is_counted(&self) -> bool {
+        match self {
+            Errand::Call | Errand::Send | Errand::Socket(_) => true,
+            Errand::Question(question) => {
+                matches!(**question, Question::Client | Question::Follower { is_again: false, .. })
+            }
+            _ => false,
+        }
+    }
+
     /// The request to the shard's owner.
     pub fn request(&self, call: Call, by: &Identity, formats: Level) -> PeerRequest {
         let shown = |call| match by {

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use shardloom_host::{Ask, Others, Place, Unanswered};
+use shardloom_host::{Ask, Others, Unanswered};
 use shardloom_objects::feed;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::live::{Event, Hint, News, ObjectName};
+use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::{mpsc, oneshot};
 
@@ -63,16 +64,15 @@ impl Others for WayOut {
         .boxed()
     }
 
-    fn hint(&self, place: &Place, key: &str, event: Event) {
-        let object = ObjectName { workload: place.workload.to_string(), key: key.to_owned() };
+    fn hint(&self, at: (ShardId, Epoch), object: ObjectName, event: Event) {
         if self.audience.of(&object).is_empty() {
             return;
         }
-        let Some(state) = self.fabric.state(place.shard, place.epoch) else { return };
-        let rows = WorkloadState::new(Arc::clone(&state), Arc::clone(&place.workload));
-        let Ok(Some(after)) = feed::head(&rows, key) else { return };
+        let Some(state) = self.fabric.state(at.0, at.1) else { return };
+        let rows = WorkloadState::new(Arc::clone(&state), object.workload.as_str().into());
+        let Ok(Some(after)) = feed::head(&rows, &object.key) else { return };
         let upto = feed::hinted_after(AllRules, state.last());
-        let commit = Commit { at: (place.shard, place.epoch), upto, committed: state.committed() };
+        let commit = Commit { at, upto, committed: state.committed() };
         self.audience.tell(object, News::Hint(Hint { after, event }), commit);
     }
 }

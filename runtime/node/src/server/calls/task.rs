@@ -47,7 +47,7 @@ use super::records::Called;
 use super::ticket::Needs;
 use super::version_counts::{Counts, Tally};
 use crate::server::admission::count;
-use crate::server::allow::{OWNERS_DECIDE_SINCE, Run, Way, allow};
+use crate::server::allow::{OWNERS_DECIDE_SINCE, Run, allow};
 use crate::server::cluster_time::TIMERS_SINCE;
 use crate::server::loads::LoadCounter;
 use crate::server::problem::{Code, Problem};
@@ -367,7 +367,7 @@ impl ShardTask {
                 return nothing(Outcome::Failed(problem), Position(0));
             }
         };
-        if matches!(needs.errand.way(&needs.request), Way::Client | Way::Preflight)
+        if needs.errand.is_counted()
             && seen.formats >= OWNERS_DECIDE_SINCE
             && let Err(problem) = count(&self.context.bounds, &allowed, &request.key)
         {

@@ -11,11 +11,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures::stream::{self, StreamExt};
 use shardloom_objects::feed::STATE;
-use shardloom_protocol::live::EventId;
 use tokio::time::Instant;
 
 use super::calls::respond;
-use super::following::{Following, Kept, Step, passes};
+use super::following::{Following, Kept, Mark, Step, passes};
 use super::takeover::Apart;
 use crate::server::calls::outcome::Answer;
 use crate::server::problem::{Code, Problem};
@@ -40,8 +39,8 @@ pub(super) fn is_back(headers: &HeaderMap, result: &Result<Answer, Problem>) -> 
     result.is_err() && passes(result) && place_in(headers).is_some()
 }
 
-fn place_in(headers: &HeaderMap) -> Option<EventId> {
-    headers.get(LAST_EVENT_ID)?.to_str().ok()?.trim().parse().ok()
+fn place_in(headers: &HeaderMap) -> Option<Mark> {
+    Mark::of(headers.get(LAST_EVENT_ID)?.to_str().ok()?)
 }
 
 /// Has a client follow.
@@ -61,18 +60,22 @@ pub(super) async fn open(kept: Kept, headers: &HeaderMap, started: Instant) -> R
     };
     let mut first = format!("retry: {}\n", rand::random_range(COME_BACK_MS));
     let state = answer.said.as_ref().map_or(&[][..], |reply| &reply.body);
-    match (after == Some(following.place()), str::from_utf8(state)) {
+    match (after == Some(following.mark()), str::from_utf8(state)) {
         // In the same block: some clients forget their place at the end of one without an id.
-        (true, _) => first.push_str(&still(following.place())),
-        (false, Ok(state)) => write_event(&mut first, (STATE, Some(following.place())), state),
+        (true, _) => first.push_str(&still(following.mark())),
+        (false, Ok(state)) => write_event(&mut first, (STATE, Some(following.mark())), state),
         (false, Err(_)) => {
             let words = "the answer is not UTF-8, and a feed is text: encode it, or open a socket";
             return respond(Err(Problem::new(Code::BadRequest, words)));
         }
     }
-    let later = following.steps().map(text_of).take_while(|text| ready(text.is_some())).filter_map(ready);
-    let texts = stream::iter([first]).chain(later.filter(|text| ready(!text.is_empty())));
-    let mut response = as_feed(respond(Ok(answer)), Body::from_stream(texts.map(Ok::<_, Infallible>)));
+    // A large state counts as a reply does, until its client has read it.
+    let in_flight = Arc::clone(&server.router.in_flight);
+    let texts = stream::iter([Some(first)]).chain(following.steps().map(text_of));
+    let parts =
+        texts.map(move |text| in_flight.hold(text?.into()).ok()).take_while(|part| ready(part.is_some()));
+    let parts = parts.filter_map(|part| ready(part.filter(|part| !part.is_empty()).map(Ok::<_, Infallible>)));
+    let mut response = as_feed(respond(Ok(answer)), Body::from_stream(parts));
     response.extensions_mut().insert(Apart);
     response
 }
@@ -94,11 +97,11 @@ fn text_of(step: Step) -> Option<String> {
     Some(text)
 }
 
-fn still(place: EventId) -> String {
+fn still(place: Mark) -> String {
     format!("id: {place}\n\n")
 }
 
-fn write_event(text: &mut String, (name, id): (&str, Option<EventId>), data: &str) {
+fn write_event(text: &mut String, (name, id): (&str, Option<Mark>), data: &str) {
     text.extend(["event: ", name, "\n"]);
     if let Some(id) = id {
         let _ = writeln!(text, "id: {id}");

@@ -1,6 +1,6 @@
 //! One follower, of a feed or a socket: its question, which the node keeps and asks again, and its way through the events.
 
-use std::pin::pin;
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use super::calls::{Target, take};
 use crate::server::NodeServer;
 use crate::server::calls::errand::Errand;
 use crate::server::calls::outcome::Answer;
-use crate::server::followed::Feed;
+use crate::server::followed::{Alarm, Feed};
 use crate::server::live::asking::has_level;
 use crate::server::problem::{Code, Problem};
 use crate::server::view::Standing;
@@ -80,24 +80,45 @@ impl Kept {
     fn leave(&self) -> Duration {
         #[derive(Clone, Deserialize)]
         struct Claims {
-            exp: u64,
+            exp: f64,
         }
         let claims = bearer(&self.headers)
             .and_then(|token| jsonwebtoken::dangerous::insecure_decode::<Claims>(token).ok());
-        let left =
-            claims.map(|token| Duration::from_secs(token.claims.exp.saturating_sub(now_unix_ms() / 1000)));
+        let left = claims
+            .map(|token| Duration::from_secs((token.claims.exp as u64).saturating_sub(now_unix_ms() / 1000)));
         left.unwrap_or(LEAVE_MAX).clamp(LEAVE_MIN, LEAVE_MAX)
+    }
+}
+
+/// A place as a client knows it: with the digest of the topics that it has got on its way there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Mark {
+    place: EventId,
+    topics: u32,
+}
+
+impl Mark {
+    /// Reads one as it is written.
+    pub(super) fn of(text: &str) -> Option<Mark> {
+        let (place, topics) = text.trim().rsplit_once('-')?;
+        Some(Mark { place: place.parse().ok()?, topics: u32::from_str_radix(topics, 16).ok()? })
+    }
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:08x}", self.place, self.topics)
     }
 }
 
 /// What a follower is told next.
 pub(super) enum Step {
     /// Events with their ids, and hints.
-    Events(Vec<(Option<EventId>, Event)>),
+    Events(Vec<(Option<Mark>, Event)>),
     /// The state again, and its place.
-    State(EventId, Bytes),
+    State(Mark, Bytes),
     /// Nothing has happened; its place.
-    Still(EventId),
+    Still(Mark),
     /// The object was told that this socket has ended.
     Closed(SocketId),
     /// Nothing more comes.
@@ -111,6 +132,8 @@ pub(super) enum End {
     Away,
     /// The question was asked again, and refused.
     Refused,
+    /// It has failed.
+    Failed,
 }
 
 /// A question that has not opened a feed, as a call's caller would hear it.
@@ -128,6 +151,7 @@ pub(super) fn passes(result: &Result<Answer, Problem>) -> bool {
 pub(super) struct Following {
     pub(super) kept: Arc<Kept>,
     feed: Arc<Feed>,
+    alarm: Alarm,
     follower: Follower,
     /// What its question was asked under, and until when the answer holds.
     leave: (Standing, Instant),
@@ -159,7 +183,7 @@ struct Allowed {
 
 impl Following {
     /// Asks a client's question. The follower begins at the place that it names if it can, or else behind the answer.
-    pub(super) async fn open(kept: Kept, after: Option<EventId>) -> Result<(Following, Answer), NotFollowed> {
+    pub(super) async fn open(kept: Kept, after: Option<Mark>) -> Result<(Following, Answer), NotFollowed> {
         let (server, refused) = (Arc::clone(&kept.server), |problem| Box::new(Err(problem)));
         let checked = check_followed(&kept.target.key);
         checked.map_err(|words| refused(Problem::new(Code::BadRequest, words.to_string())))?;
@@ -173,17 +197,33 @@ impl Following {
         let place = Place { _permit: permit, server };
         // Before the question: news that overtakes its answer is kept.
         let feed = place.server.followed.feed(kept.object());
-        let Allowed { answer, follower, leave } = ask(&kept, &feed, after).await?;
-        let still = Instant::now() + STILL_EVERY;
+        let mut allowed = ask(&kept, &feed, after.map(|mark| mark.place), Asker::Client).await?;
+        if after
+            .is_some_and(|mark| mark.place == allowed.follower.place() && mark != mark_of(&allowed.follower))
+        {
+            // With other topics it needs the state, and the place of that.
+            allowed = ask(&kept, &feed, None, Asker::Node).await?;
+        }
+        let Allowed { answer, follower, leave } = allowed;
+        let (still, alarm) = (Instant::now() + STILL_EVERY, Alarm::default());
         Ok((
-            Following { kept: Arc::new(kept), feed, follower, leave, held: None, still, _place: place },
+            Following {
+                kept: Arc::new(kept),
+                feed,
+                alarm,
+                follower,
+                leave,
+                held: None,
+                still,
+                _place: place,
+            },
             answer,
         ))
     }
 
     /// Where it is.
-    pub(super) fn place(&self) -> EventId {
-        self.follower.place()
+    pub(super) fn mark(&self) -> Mark {
+        mark_of(&self.follower)
     }
 
     /// All that it is told.
@@ -198,20 +238,19 @@ impl Following {
     async fn next(&mut self) -> Step {
         let (server, feed) = (Arc::clone(&self.kept.server), Arc::clone(&self.feed));
         loop {
-            let mut more = pin!(feed.more.notified());
-            more.as_mut().enable();
+            self.alarm.set(&feed);
             if is_away(&server) {
                 return Step::End(End::Away);
             }
             let now = Instant::now();
-            if now >= self.leave.1 || server.fabric.view().standing(&feed.object.workload) != self.leave.0 {
+            if now >= self.leave.1 || self.has_other_standing() {
                 self.held.get_or_insert(Stop::Recheck);
             }
             if self.held.is_none() {
-                let mut events = Vec::new();
-                let stop = self
-                    .follower
-                    .read(AllRules, &mut feed.chain(), |id, event| events.push((id, event.clone())));
+                let (mut events, topics) = (Vec::new(), self.follower.topics().digest());
+                let stop = self.follower.read(AllRules, &mut feed.chain(), |id, event| {
+                    events.push((id.map(|place| Mark { place, topics }), event.clone()))
+                });
                 match stop {
                     Stop::Wait => server.followed.want(&feed),
                     Stop::Full => {}
@@ -222,7 +261,7 @@ impl Following {
                 }
             }
             if now >= self.still {
-                return Step::Still(self.place());
+                return Step::Still(self.mark());
             }
             match self.held {
                 Some(Stop::Closed(socket)) => {
@@ -234,7 +273,7 @@ impl Following {
                     None => continue,
                 },
                 None => tokio::select! {
-                    () = more => {}
+                    () = self.alarm.rings() => {}
                     () = sleep_until(self.still.min(self.leave.1)) => {}
                     () = server.leaving().cancelled() => {}
                 },
@@ -242,12 +281,16 @@ impl Following {
         }
     }
 
+    fn has_other_standing(&self) -> bool {
+        let now = self.kept.server.fabric.view().standing(&self.feed.object.workload);
+        if bearer(&self.kept.headers).is_some() { now != self.leave.0 } else { !now.runs_as(&self.leave.0) }
+    }
+
     /// Asks its question again; says what its client is told of that, if anything.
     async fn ask_again(&mut self, why: Stop) -> Option<Step> {
-        let after = (why == Stop::Recheck).then(|| self.place());
-        let turn = self.kept.server.followed.again.acquire().await;
-        let asked = ask(&self.kept, &self.feed, after).await;
-        drop(turn);
+        let after = (why == Stop::Recheck).then(|| self.follower.place());
+        let question = ask(&self.kept, &self.feed, after, Asker::Node);
+        let asked = self.kept.server.followed.in_turn(&self.feed, question).await;
         let Allowed { answer, follower, leave } = match asked.map_err(|result| *result) {
             Ok(allowed) => allowed,
             Err(result) if passes(&result) => {
@@ -255,12 +298,13 @@ impl Following {
                 return None;
             }
             Err(Err(problem)) if problem.code == Code::UnknownWorkload => return Some(Step::End(End::Away)),
+            Err(result) if has_failed(&result) => return Some(Step::End(End::Failed)),
             Err(_) => return Some(Step::End(End::Refused)),
         };
         (self.leave, self.held) = (leave, None);
         if after != Some(follower.place()) {
             self.follower = follower;
-            return Some(Step::State(self.place(), answer.said.map(|reply| reply.body).unwrap_or_default()));
+            return Some(Step::State(self.mark(), answer.said.map(|reply| reply.body).unwrap_or_default()));
         }
         if follower.topics() != self.follower.topics() {
             // The answer is of a later place than the follower's.
@@ -270,13 +314,31 @@ impl Following {
     }
 }
 
+fn mark_of(follower: &Follower) -> Mark {
+    Mark { place: follower.place(), topics: follower.topics().digest() }
+}
+
+fn has_failed(result: &Result<Answer, Problem>) -> bool {
+    match result {
+        Ok(Answer { said, .. }) => said.as_ref().is_ok_and(|reply| reply.status >= 500),
+        Err(problem) => problem.code.status() >= 500,
+    }
+}
+
+/// Who has a follower's question asked.
+#[derive(PartialEq, Eq)]
+enum Asker {
+    Client,
+    Node,
+}
+
 fn is_away(server: &NodeServer) -> bool {
     server.is_ending() || server.followed.is_cut_off.load(Ordering::Relaxed)
 }
 
-async fn ask(kept: &Kept, feed: &Feed, after: Option<EventId>) -> Result<Allowed, NotFollowed> {
+async fn ask(kept: &Kept, feed: &Feed, after: Option<EventId>, by: Asker) -> Result<Allowed, NotFollowed> {
     let (view, hinted) = (kept.server.fabric.view(), feed.chain().hinted());
-    let question = Question::Follower { node: view.this_node, after };
+    let question = Question::Follower { node: view.this_node, after, is_again: by == Asker::Node };
     let result = kept.call(Errand::Question(Arc::new(question)), None).await;
     let reply = result.as_ref().ok().and_then(|answer| answer.said.as_ref().ok());
     let Some(reply) = reply.filter(|reply| (200..300).contains(&reply.status)) else {

@@ -12,9 +12,10 @@ use shardloom_protocol::live::{SocketId, SocketTurn};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
+use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::calls::count;
 use super::following::{End, Following, Kept, Step};
@@ -28,6 +29,8 @@ use crate::server::problem::{Code, Problem};
 
 /// Bytes of a client's message: each socket may have one half read, and events are smaller still.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// Bytes of a frame to the client: the library keeps a buffer as large as the largest.
+const FRAME_BYTES_MAX: usize = 16 << 10;
 /// Messages that wait for their turn; then the node reads no more.
 const WAITING_MAX: usize = 16;
 /// Bytes that are read at once. Each socket has so many, also while it is silent.
@@ -104,7 +107,7 @@ async fn pass_on(
     let (mut steps, mut heard) = (pin!(following.steps()), Instant::now());
     let mut pings = interval_at(heard + PING_EVERY, PING_EVERY);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    wire.send(message_of(first)).await?;
+    send(wire, first).await?;
     loop {
         tokio::select! {
             (place, message) = async { (waiting.reserve().await, wire.next().await) } => {
@@ -115,11 +118,13 @@ async fn pass_on(
                         let body = message.into_data();
                         place.send(in_flight.enter(body.len() as u64).map(|room| (body, room)));
                     }
+                    // Else the answers to a client that reads nothing would pile up.
+                    (Some(Message::Ping(_)), _) => wire.flush().await?,
                     _ => {}
                 }
             }
             Some(reply) = replied.recv() => match reply {
-                Ok(reply) => wire.send(message_of(reply)).await?,
+                Ok(reply) => send(wire, reply).await?,
                 Err(close) => return Ok(Some(close)),
             },
             Some(step) = steps.next() => match step {
@@ -131,7 +136,7 @@ async fn pass_on(
                 }
                 Step::Closed(other) if other != socket => {}
                 Step::Still(_) => {}
-                Step::State(..) | Step::Closed(_) => return Ok(Some(RESTART)),
+                Step::State(..) | Step::Closed(_) | Step::End(End::Failed) => return Ok(Some(RESTART)),
                 Step::End(End::Away) => return Ok(Some(AWAY)),
                 Step::End(End::Refused) => return Ok(Some(REFUSED)),
             },
@@ -165,7 +170,7 @@ async fn carry_out(
         let reply = match result.and_then(|answer| answer.said.map_err(failure_problem)) {
             Ok(reply) => {
                 turn.is_watched |= when_closed(&reply).is_some();
-                Ok(reply.body)
+                kept.server.router.in_flight.hold(reply.body).map_err(|_| RESTART)
             }
             Err(problem) => told(&problem),
         };
@@ -192,6 +197,15 @@ fn told(problem: &Problem) -> Result<Bytes, Close> {
     }
 }
 
-fn message_of(bytes: Bytes) -> Message {
-    Utf8Bytes::try_from(bytes.clone()).map_or(Message::Binary(bytes), Message::Text)
+/// Sends a message: as text if it is UTF-8.
+async fn send(wire: &mut Wire, mut message: Bytes) -> Result<(), Error> {
+    let mut kind = if str::from_utf8(&message).is_ok() { Data::Text } else { Data::Binary };
+    loop {
+        let part = message.split_to(message.len().min(FRAME_BYTES_MAX));
+        wire.send(Message::Frame(Frame::message(part, OpCode::Data(kind), message.is_empty()))).await?;
+        if message.is_empty() {
+            return Ok(());
+        }
+        kind = Data::Continue;
+    }
 }

@@ -50,6 +50,10 @@ pub(super) async fn open(
             Err(result) => return respond(&server, &workload, *result, None, started),
         };
     let first = answer.said.as_ref().map(|reply| reply.body.clone()).unwrap_or_default();
+    let Ok(first) = server.router.in_flight.hold(first) else {
+        return Problem::new(Code::Overloaded, "too many replies wait to be read at this node")
+            .into_response();
+    };
     let mut response = respond(&server, &workload, Ok(answer), None, started);
     (*response.status_mut(), *response.body_mut()) = (StatusCode::SWITCHING_PROTOCOLS, Body::empty());
     let headers = response.headers_mut();
@@ -99,7 +103,10 @@ fn is_trusted(server: &NodeServer, workload: &str, request: &Request, origin: &s
     let host = host.as_deref().or(authority_of(request));
     let is_own =
         origin.split_once("://").zip(host).is_some_and(|((_, from), host)| from.eq_ignore_ascii_case(host));
-    is_own || named.any(|named| named == "*" || named == origin)
+    // As for all else that a page may read, `*` does not cover cookies.
+    is_own
+        || named
+            .any(|named| named == origin || (named == "*" && !request.headers().contains_key(header::COOKIE)))
 }
 
 /// Moves a token from the subprotocols to where calls have it, and gives the others.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::uri::PathAndQuery;
 use shardloom_control::Level;
 use shardloom_host::{Ask, Unanswered};
 use shardloom_objects::rows::LIVE_SINCE;
@@ -58,6 +59,9 @@ pub async fn ask(
         return Err(Unanswered::Refused(format!("there is no workload {workload:?}")));
     };
     let (method, http) = match found.spec.http.as_ref().map(|_| http_target(&method)) {
+        Some(to) if to.path_and_query.parse::<PathAndQuery>().is_err() => {
+            return Err(Unanswered::Invalid(format!("{method:?} is no path: percent-encode it")));
+        }
         Some(to) => (
             "GET".to_owned(),
             Some(HttpTarget { tls: to.tls, authority: to.authority, path_and_query: to.path_and_query }),

@@ -126,7 +126,7 @@ pub async fn watch(server: Arc<NodeServer>) {
                 let has_moved =
                     feed.shard().is_some_and(|shard| view.map.epoch(shard) != before.map.epoch(shard));
                 if is_tick {
-                    feed.chain().age();
+                    feed.age();
                 }
                 if is_tick || has_moved {
                     feed.chain().doubt();

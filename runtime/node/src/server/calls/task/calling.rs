@@ -10,6 +10,7 @@ use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::dividing::write;
+use super::question::read_only;
 use super::timer::FROM;
 use super::warm::{Ran, to_host};
 use super::writing::Changes;
@@ -84,7 +85,11 @@ impl ShardTask {
         writes: Vec<Write>,
     ) -> Result<Vec<Write>, NotWritten> {
         needs.keep_room_for(reply)?;
-        let key = &*needs.request.key;
+        let GuestRequest { key, method, .. } = &*needs.request;
+        // The message of a socket is no question, and a method may have become read-only while its call waited.
+        if !writes.is_empty() && !workload.streams() && workload.spec.read_only.contains(method) {
+            return Err(NotWritten::TooLarge(read_only(method)));
+        }
         let mut writes =
             if writes.is_empty() { writes } else { placed(workload.spec.state_scope, key, writes) };
         if let Errand::Socket(turn) = &needs.errand

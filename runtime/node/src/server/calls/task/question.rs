@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use shardloom_host::{Purpose, StateError, StateView};
+use shardloom_objects::bounds::WriteBounds;
 use shardloom_objects::erasure::Erasure;
 use shardloom_objects::expiry::Gone;
 use shardloom_objects::feed;
@@ -23,6 +24,14 @@ use super::{Ended, Errand, Job, Needs, Opened, Outcome, ShardTask, StateScope, W
 use crate::server::allow::AllowedRun;
 use crate::server::calls::reading::Object;
 use crate::server::state::{NotWritten, to_log};
+use crate::server::view::Workload;
+
+/// Bytes that a workload may have on a shard beyond its quota, up to which feeds begin: whoever may ask can begin them.
+const FEEDS_BYTES_MAX: u64 = 256 << 20;
+
+fn room(workload: &Workload) -> u64 {
+    WriteBounds::of(&workload.spec.limits).state_bytes.saturating_add(FEEDS_BYTES_MAX)
+}
 
 impl ShardTask {
     /// Has the guest answer a question.
@@ -63,7 +72,7 @@ impl ShardTask {
         let _ = job.ran.set(std::time::Instant::now());
         let checked = match &mut answer {
             Ok(Ok(reply)) => match (check(needs, reply, !writes.is_empty()), question) {
-                (Ok(()), Question::Follower { node, after }) if reply.header(FEED_HEADER).is_some() => {
+                (Ok(()), Question::Follower { node, after, .. }) if reply.header(FEED_HEADER).is_some() => {
                     self.give_place((job, opened, object), (*node, *after), reply).await
                 }
                 (checked, _) => checked,
@@ -89,6 +98,11 @@ impl ShardTask {
         let _first = object.head().await;
         let head = match feed::head(view, key)? {
             Some(head) => head,
+            None if opened.state.bytes(&opened.namespace) > room(&job.workload) => {
+                return Err(NotWritten::Busy(
+                    "so many objects are followed on this shard that no more can be".into(),
+                ));
+            }
             None => {
                 let (head, writes) =
                     feed::begun(AllRules, key, word(), self.context.time.now().unwrap_or(0))?;
@@ -121,9 +135,7 @@ fn seen(opened: &Opened, scope: StateScope, key: &str) -> Result<Arc<dyn StateVi
 fn check(needs: &Needs, reply: &GuestReply, has_written: bool) -> Result<(), NotWritten> {
     let (method, bytes) = (&needs.request.method, reply.body.len());
     let words = match &needs.errand {
-        Errand::Call if has_written => {
-            format!("{method:?} writes, and was deployed with --read-only {method}")
-        }
+        Errand::Call if has_written => read_only(method),
         _ if has_written => {
             format!("{:?} writes, and was asked as a question: call it by POST", needs.request.called())
         }
@@ -133,4 +145,9 @@ fn check(needs: &Needs, reply: &GuestReply, has_written: bool) -> Result<(), Not
         _ => return needs.keep_room_for(reply),
     };
     Err(NotWritten::TooLarge(words))
+}
+
+/// What a caller hears of a method that writes against its deploy.
+pub(super) fn read_only(method: &str) -> String {
+    format!("{method:?} writes, and was deployed with --read-only {method}")
 }

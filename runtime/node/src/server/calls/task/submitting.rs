@@ -51,6 +51,7 @@ pub(super) async fn submit(
 ) -> Result<Wrote, NotWritten> {
     let workload = opened.namespace.to_string();
     let request = if reply.is_some() { job.id } else { 0 };
+    let growth = opened.view.growth_of_feeds(&changes)?;
     let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
     let (changed, mut waited) = (context.fabric.changed(), None);
     loop {
@@ -79,6 +80,7 @@ pub(super) async fn submit(
             Err(NotWritten::Overtaken) => {}
             written => {
                 written?;
+                opened.view.note_replies(growth);
                 context.agenda.follow(opened.shard, &job.workload.name, &batch.changes);
                 context.undelivered.follow(opened.shard, &job.workload.name, &batch.changes);
                 return Ok(Wrote::Something);

@@ -93,19 +93,15 @@ async fn write_shared(
         writes.extend(begun);
         staged = Some(feed::removed());
     }
-    let (mut growth, mut news) = (0, None);
-    if let Some(staged) = staged {
-        let (mut rows, told) = feed::kept(AllRules, &*opened.view, (job.key(), staged), word())?;
-        writes.extend(rows.extract_if(.., |row| !feed::has_entries(&row.key)));
-        (growth, news) = (opened.view.growth_of_replies(&rows)?, told);
-        writes.extend(rows);
-    }
+    let kept = staged.map(|staged| feed::kept(AllRules, &*opened.view, (job.key(), staged), word()));
+    let (rows, news) = kept.transpose()?.unwrap_or_default();
+    writes.extend(rows);
     let mut changes = indexed(opened, writes)?;
-    let served = shared.uncounted.elapsed();
+    let (served, mut growth) = (shared.uncounted.elapsed(), 0);
     if let Some(call) = &idempotent {
         let state_bytes_max = guests::limits(&job.workload.spec.limits).state_bytes;
         let kept = call.changes(&*opened.view, state_bytes_max, (version, reply), served)?;
-        growth += opened.view.growth_of_replies(&kept)?;
+        growth = opened.view.growth_of_replies(&kept)?;
         changes.extend(kept);
     }
     if changes.is_empty() {
@@ -114,8 +110,8 @@ async fn write_shared(
     submit((context, job, opened), to_log(changes), Some(to_keep(reply)), order).await?;
     if idempotent.is_some() {
         shared.uncounted += served;
+        opened.view.note_replies(growth);
     }
-    opened.view.note_replies(growth);
     if let Some(news) = news {
         let object = ObjectName { workload: job.workload.name.clone(), key: job.key().to_owned() };
         let upto = feed::told_after(AllRules, opened.state.last());
