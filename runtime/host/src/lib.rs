@@ -19,7 +19,7 @@
 //!   `background`, [`logs`], `bindings`;
 //! - a call's state, whose rules are those of [`shardloom_objects`]: `stage`, and the imports that translate:
 //!   `plain_store`, `buckets`, `keyvalue`, `own_timers` with `clock`, `own_messages` with `recipients`, `own_expiry`,
-//!   `own_erasure`;
+//!   `own_erasure`, `own_questions` and `own_feed` with `others`;
 //! - plug-ins: [`shard_function`], [`weigher`], over `pure`.
 
 pub mod call;
@@ -30,8 +30,8 @@ pub mod host;
 pub mod limits;
 pub mod logs;
 pub mod options;
-pub mod others;
-mod outgoing;
+mod others;
+pub mod outgoing;
 pub mod refusal;
 pub mod shard_function;
 pub mod stop;
