@@ -282,7 +282,14 @@ fn a_database_of_small_segments_is_copied_into_one_of_large_ones() {
     // As the first builds made it.
     let small = dir.path().join("small.db");
     let copy = sled::Config::new().path(&small).segment_size(512 << 10).open().unwrap();
-    let from = sled::Config::new().path(&path).segment_size(8 << 20).open().unwrap();
+    // sled gives up its lock a moment after its last handle is dropped.
+    let until = Instant::now() + Duration::from_secs(30);
+    let from = loop {
+        match sled::Config::new().path(&path).segment_size(8 << 20).open() {
+            Err(_) if Instant::now() < until => std::thread::sleep(Duration::from_millis(5)),
+            opened => break opened.unwrap(),
+        }
+    };
     from.iter().map(Result::unwrap).for_each(|(key, value)| drop(copy.insert(key, value).unwrap()));
     copy.flush().unwrap();
     drop((from, copy));
