@@ -198,14 +198,14 @@ fn database_cut_short_is_reported() {
 
 #[test]
 fn a_database_opens_at_once_after_its_last_handle_is_gone() {
-    let parent = tempfile::tempdir().unwrap();
     // Many at a time, so that what sled does in the background comes late.
     std::thread::scope(|scope| {
-        for thread in 0..16 {
-            let parent = parent.path();
-            scope.spawn(move || {
-                for round in 0..20 {
-                    let dir = parent.join(format!("{thread}-{round}.db"));
+        for _ in 0..16 {
+            scope.spawn(|| {
+                for _ in 0..20 {
+                    // Removed after each round: sled takes room for a whole segment at once.
+                    let parent = tempfile::tempdir().unwrap();
+                    let dir = parent.path().join("raft.db");
                     (0..3).for_each(|_| drop(Db::open(&dir, "raft").unwrap()));
                 }
             });
