@@ -1,5 +1,4 @@
-//! How many appends a second the log makes durable, alone on this disk; `compare/` sets another log beside
-//! it.
+//! How many appends a second the log makes durable, alone on this disk.
 
 mod load;
 

@@ -1,4 +1,4 @@
-//! The compile child of the crate's own tests and benchmarks.
+//! The compile child of the crate's own tests.
 
 use std::process::ExitCode;
 

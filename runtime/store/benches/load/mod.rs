@@ -11,7 +11,7 @@ use shardloom_store::{LogId, Record, Wal, WalOptions};
 pub(crate) const LOGS: u64 = 1000;
 pub(crate) const PAYLOAD_BYTES: usize = 256;
 /// An entry stays for as many of its log, then it is given up.
-pub(crate) const KEPT: u64 = 100;
+const KEPT: u64 = 100;
 
 /// What a run achieved.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +21,7 @@ pub(crate) struct Figures {
     pub(crate) p99: Duration,
 }
 
-pub(crate) fn figures(appends: u64, elapsed: Duration, mut waits: Vec<Duration>) -> Figures {
+fn figures(appends: u64, elapsed: Duration, mut waits: Vec<Duration>) -> Figures {
     waits.sort_unstable();
     let at = |part: usize| waits.get(waits.len() * part / 100).copied().unwrap_or_default();
     Figures { appends_per_s: appends as f64 / elapsed.as_secs_f64(), p50: at(50), p99: at(99) }
