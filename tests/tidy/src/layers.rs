@@ -28,13 +28,13 @@ const MAY_NAME: [(&str, &[&str]); 14] = [
     ("runtime/control", &["sharding", "protocol"]),
     ("runtime/api", &["sharding", "protocol", "control"]),
     ("runtime/page", &[]),
-    ("runtime/store", &["sharding", "protocol"]),
+    ("runtime/store", &["sharding"]),
     ("runtime/threads", &[]),
-    ("runtime/transport", &["sharding", "protocol", "threads"]),
+    ("runtime/transport", &["sharding", "threads"]),
     ("runtime/discovery", &[]),
     ("runtime/host", &["sharding", "protocol", "objects"]),
     ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "transport", "host"]),
-    ("runtime/cluster", &["sharding", "protocol", "control", "store", "transport", "discovery", "host"]),
+    ("runtime/cluster", &["sharding", "protocol", "control", "store", "transport", "discovery"]),
     (
         "runtime/node",
         &[
@@ -94,7 +94,7 @@ fn is_of(name: &str, library: &str) -> bool {
 }
 
 /// Every name in every dependency section of a manifest.
-fn dependencies(manifest: &str) -> Vec<String> {
+pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     let Ok(manifest) = manifest.parse::<Table>() else { return Vec::new() };
     let mut found = Vec::new();
     let mut collect = |table: &Table| {
@@ -140,6 +140,7 @@ mod tests {
         assert_eq!(wrong(reversals, "runtime/cluster", "[dependencies]\nshardloom-store = '1'"), 0);
         assert_eq!(wrong(reversals, "runtime/store", "[dependencies]\nshardloom-cluster = '1'"), 1);
         assert_eq!(wrong(reversals, "runtime/sharding", "[dependencies]\nshardloom-protocol = '1'"), 1);
+        assert_eq!(wrong(reversals, "runtime/cluster", "[dependencies]\nshardloom-host = '1'"), 1);
         assert_eq!(wrong(reversals, "runtime/extra", ""), 1);
     }
 }

@@ -5,11 +5,13 @@
 //!
 //! - [`tree`]: the files.
 //! - [`layers`]: which crate may name which.
+//! - [`code_map`]: which crate does, as the architecture page says it.
 //! - [`cycles`]: modules that need each other.
 //! - [`files`]: what every source file owes its reader.
 //! - [`places`]: traces of the machine that a text was written on.
 //! - [`rules`]: the rules of the protocol, in the code and in the page that explains them.
 
+pub mod code_map;
 pub mod cycles;
 pub mod files;
 pub mod layers;

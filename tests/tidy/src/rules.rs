@@ -47,7 +47,7 @@ pub fn unknown(tree: &Tree) -> Vec<String> {
 type Named = (u32, String);
 
 fn text<'a>(tree: &'a Tree, path: &str) -> &'a str {
-    tree.files().find(|(known, _)| *known == path).map_or("", |(_, text)| text)
+    tree.text(path).unwrap_or_default()
 }
 
 /// The rule that a heading begins.

@@ -1,6 +1,6 @@
 //! The repository itself, held against every check.
 
-use shardloom_tidy::{Tree, cycles, files, layers, places, rules};
+use shardloom_tidy::{Tree, code_map, cycles, files, layers, places, rules};
 
 #[track_caller]
 fn clean(check: fn(&Tree) -> Vec<String>) {
@@ -16,6 +16,11 @@ fn each_heavy_library_is_named_by_one_crate() {
 #[test]
 fn dependencies_point_one_way() {
     clean(layers::reversals);
+}
+
+#[test]
+fn the_architecture_page_has_the_dependencies_of_the_manifests() {
+    clean(code_map::outdated);
 }
 
 #[test]
