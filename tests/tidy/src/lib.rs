@@ -8,6 +8,7 @@
 //! - [`code_map`]: which crate does, as the architecture page says it.
 //! - [`cycles`]: modules that need each other.
 //! - [`files`]: what every source file owes its reader.
+//! - [`links`]: links between the pages.
 //! - [`places`]: traces of the machine that a text was written on.
 //! - [`rules`]: the rules of the protocol, in the code and in the page that explains them.
 
@@ -15,6 +16,7 @@ pub mod code_map;
 pub mod cycles;
 pub mod files;
 pub mod layers;
+pub mod links;
 pub mod places;
 pub mod rules;
 pub mod tree;

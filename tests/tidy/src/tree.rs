@@ -49,6 +49,12 @@ impl Tree {
         self.files.get(path).map(String::as_str)
     }
 
+    /// Whether this is one of the files, or a folder that has some.
+    pub fn has(&self, path: &str) -> bool {
+        let folder = format!("{path}/");
+        path.is_empty() || self.files.keys().any(|file| file == path || file.starts_with(&folder))
+    }
+
     /// The Rust sources that people write.
     pub fn sources(&self) -> impl Iterator<Item = (&str, &str)> {
         self.files().filter(|(path, _)| path.ends_with(".rs"))

@@ -30,7 +30,6 @@ mod labels;
 mod large_values;
 mod leases;
 mod libraries;
-mod links;
 mod lost_disk;
 mod lost_replies;
 mod manual;

@@ -151,7 +151,7 @@ fn every_limit_and_timing_of_a_node_is_in_the_manual() -> Result<()> {
 }
 
 /// README.md and all pages.
-pub(crate) fn pages() -> Result<Vec<String>> {
+fn pages() -> Result<Vec<String>> {
     let mut pages = vec!["README.md".to_owned()];
     for entry in fs::read_dir(artefacts::workspace().join("docs"))? {
         pages.push(format!("docs/{}", entry?.file_name().to_string_lossy()));
@@ -159,7 +159,7 @@ pub(crate) fn pages() -> Result<Vec<String>> {
     Ok(pages)
 }
 
-pub(crate) fn read(page: &str) -> Result<String> {
+fn read(page: &str) -> Result<String> {
     fs::read_to_string(artefacts::workspace().join(page)).with_context(|| page.to_owned())
 }
 

@@ -1,6 +1,6 @@
 //! The repository itself, held against every check.
 
-use shardloom_tidy::{Tree, code_map, cycles, files, layers, places, rules};
+use shardloom_tidy::{Tree, code_map, cycles, files, layers, links, places, rules};
 
 #[track_caller]
 fn clean(check: fn(&Tree) -> Vec<String>) {
@@ -46,6 +46,11 @@ fn no_source_is_too_long() {
 #[test]
 fn nothing_is_left_undone() {
     clean(files::loose_ends);
+}
+
+#[test]
+fn every_link_leads_somewhere() {
+    clean(links::broken);
 }
 
 #[test]
