@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::Tree;
 
 /// The page with the rules.
-const PAGE: &str = "docs/protocol.md";
+const PAGE: &str = "docs/design/protocol.md";
 /// The source with the variants.
 const CODE: &str = "runtime/sharding/src/protocol/rules.rs";
 /// Where the rules are cited by number.

@@ -4,8 +4,8 @@
 //! [`AllRules`], which has no size and always answers yes, so the compiler removes the other branches. The
 //! model and the simulation bring their own type, which switches off one rule.
 
-/// A rule without which the tests find a broken promise. The numbers are those of `docs/protocol.md`, which
-/// explains each rule; `tests/tidy` compares the two.
+/// A rule without which the tests find a broken promise. The numbers are those of
+/// `docs/design/protocol.md`, which explains each rule; `tests/tidy` compares the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rule {
     /// 1: a proposal builds on the committed map, and is void where it does not.

@@ -150,11 +150,16 @@ fn every_limit_and_timing_of_a_node_is_in_the_manual() -> Result<()> {
     Ok(())
 }
 
-/// README.md and all pages.
+/// README.md and all pages, also those in folders.
 fn pages() -> Result<Vec<String>> {
     let mut pages = vec!["README.md".to_owned()];
-    for entry in fs::read_dir(artefacts::workspace().join("docs"))? {
-        pages.push(format!("docs/{}", entry?.file_name().to_string_lossy()));
+    let mut folders = vec!["docs".to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(artefacts::workspace().join(&folder))? {
+            let entry = entry?;
+            let list = if entry.file_type()?.is_dir() { &mut folders } else { &mut pages };
+            list.push(format!("{folder}/{}", entry.file_name().to_string_lossy()));
+        }
     }
     Ok(pages)
 }

@@ -1,8 +1,9 @@
 //! The state of one shard while this node serves it under one epoch: what is in the database, and on top of it what is written, committed
 //! or not.
 //!
-//! A write is visible to later reads at once, before it is on anybody's disk (design 3.6): what rests on it must not leave the node before
-//! [`ServedState::committed`] has reached it. When the shard is not served any more the top goes, and reading fails.
+//! A write is visible to later reads at once, before it is on anybody's disk. What rests on it must not
+//! leave the node before [`ServedState::committed`] has reached it (rule 25). When the shard is not served
+//! any more the top goes, and reading fails.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
