@@ -14,6 +14,7 @@
 //! - [`code`], [`problem`]: errors.
 //! - [`moment`]: when an entry of the control log was written; [`calendar`]: the wall clock as people read it.
 //! - [`words`]: closed sets of words; [`text`]: what others have written, as it may be shown.
+//! - [`manifest`]: the body of a deploy; [`spec_fields`]: what it and a backup say of a version.
 //! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`], [`health`], [`logs`], [`messages`], [`moves`],
 //!   [`nodes`], [`place`], [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`], [`traffic`], [`weigher`], [`why`], [`workloads`].
 
@@ -29,6 +30,7 @@ pub mod endpoint;
 pub mod events;
 pub mod health;
 pub mod logs;
+pub mod manifest;
 pub mod messages;
 pub mod moment;
 pub mod moves;
@@ -43,6 +45,7 @@ pub mod restore;
 pub mod secrets;
 pub mod settings;
 pub mod shards;
+pub mod spec_fields;
 pub mod status;
 pub mod text;
 pub mod timers;

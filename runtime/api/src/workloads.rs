@@ -1,18 +1,14 @@
 //! What is deployed, and changing it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Deployer, Reader};
-use shardloom_protocol::admission::{Callers, HostName, KeyLimit};
-use shardloom_protocol::digest::Digest;
-use shardloom_protocol::grant::Grant;
-use shardloom_protocol::origin::Origin;
-use shardloom_protocol::workload::{HttpSpec, StateScope, WorkloadLimits};
-use shardloom_sharding::canary::Share;
+use shardloom_protocol::workload::WorkloadSpec;
 
 use crate::endpoint::{About, Endpoint, Verb};
+use crate::manifest::Manifest;
 use crate::moment::{CountedSince, Deployed, Since};
 use crate::words::words;
 
@@ -60,149 +56,6 @@ pub const ROLL_BACK: Endpoint<RollBackQuery, (), VersionChange> = Endpoint::new(
     "End the canary, or make an earlier version current again",
 );
 
-/// What a deploy consists of. Components were uploaded before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Manifest {
-    /// The sha256 of the component that handles the calls.
-    #[schemars(with = "String")]
-    pub component: Digest,
-    /// The sha256 of a component that says which shard a key belongs to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
-    pub shard_function: Option<Digest>,
-    /// Settings that the guest can read.
-    #[serde(default)]
-    pub config: BTreeMap<String, String>,
-    /// Limits that differ from the defaults, by name.
-    #[serde(default)]
-    #[schemars(with = "BTreeMap<String, u64>")]
-    pub limits: WorkloadLimits,
-    /// How HTTP requests reach it, for a component of wasi:http.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<Http>")]
-    pub http: Option<HttpSpec>,
-    /// What it may reach besides its own state, such as http:api.example.com.
-    #[serde(default)]
-    #[schemars(with = "Vec<String>")]
-    pub grants: Vec<Grant>,
-    /// How much of its state a call sees: that of the `shard`, or that of its key (`object`).
-    #[serde(default, skip_serializing_if = "StateScope::is_default")]
-    #[schemars(with = "String")]
-    pub state_scope: StateScope,
-    /// Methods that write nothing, of a workload whose keys are objects: their calls for one key run beside each other.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub read_only: BTreeSet<String>,
-    /// Who may call it: `open` (everybody), `token` (who has one of the cluster) or `jwt:ISSUER`.
-    #[serde(default, skip_serializing_if = "Callers::is_default")]
-    #[schemars(with = "String")]
-    pub callers: Callers,
-    /// Bounds on the calls for keys that begin alike, such as tenant-a/=100/s.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(with = "Vec<String>")]
-    pub key_limits: Vec<KeyLimit>,
-    /// How long a call may take whose caller does not say, in milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeout_ms: Option<u32>,
-    /// Hosts of its own, for a component of wasi:http: requests that name one are for it, whatever their path.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[schemars(with = "Vec<String>")]
-    pub hosts: BTreeSet<HostName>,
-    /// Methods, or paths of a component of wasi:http, that timers and messages of workloads call, and no client.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub host_only: BTreeSet<String>,
-    /// Origins whose pages may read what nodes answer in its place, such as `https://shop.example`.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[schemars(with = "Vec<String>")]
-    pub origins: BTreeSet<Origin>,
-    /// On which share of the shards alone, such as 5%.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
-    pub canary: Option<Share>,
-    /// Nodes without these labels own no shards.
-    #[serde(default)]
-    pub require_labels: BTreeMap<String, String>,
-}
-
-impl Manifest {
-    /// A deploy of this component that says nothing else.
-    pub fn of(component: Digest) -> Manifest {
-        Manifest {
-            component,
-            shard_function: None,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            callers: Callers::Open,
-            key_limits: Vec::new(),
-            timeout_ms: None,
-            hosts: BTreeSet::new(),
-            host_only: BTreeSet::new(),
-            origins: BTreeSet::new(),
-            canary: None,
-            require_labels: BTreeMap::new(),
-        }
-    }
-}
-
-/// [`HttpSpec`] for the description.
-#[derive(JsonSchema)]
-#[schemars(inline)]
-#[expect(dead_code, reason = "only its description is used")]
-struct Http {
-    /// Where a request's key is: path:N, header:NAME, query:NAME, cookie:NAME or whole-path; `,random` or `,from-response` may follow.
-    key_from: String,
-    /// How long an instance lives: never (one request) or always.
-    reuse: Option<String>,
-    /// How bodies pass through a node: whole or streamed.
-    bodies: Option<String>,
-}
-
-/// What the components of a version are, and what it was told.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct Spec {
-    /// The digest of its component.
-    pub component: String,
-    /// The digest of its shard function, where it has one of its own.
-    pub shard_function: Option<String>,
-    /// Its settings. Readers see their names alone.
-    pub config: BTreeMap<String, String>,
-    /// Its limits that differ from the defaults.
-    #[schemars(with = "BTreeMap<String, Option<u64>>")]
-    pub limits: WorkloadLimits,
-    /// How HTTP requests reach it, for a component of wasi:http.
-    #[schemars(with = "Option<Http>")]
-    pub http: Option<HttpSpec>,
-    /// What it may reach besides its own state.
-    #[schemars(with = "Vec<String>")]
-    pub grants: Vec<Grant>,
-    /// How much of its state a call sees: that of the `shard`, or that of its key (`object`).
-    #[schemars(with = "String")]
-    pub state_scope: StateScope,
-    /// Methods that write nothing: their calls for one key run beside each other.
-    pub read_only: BTreeSet<String>,
-    /// Who may call it.
-    #[schemars(with = "String")]
-    pub callers: Callers,
-    /// Bounds on the calls for keys that begin alike.
-    #[schemars(with = "Vec<String>")]
-    pub key_limits: Vec<KeyLimit>,
-    /// How long a call may take whose caller does not say, in milliseconds.
-    pub timeout_ms: Option<u32>,
-    /// Hosts of its own.
-    #[schemars(with = "Vec<String>")]
-    pub hosts: BTreeSet<HostName>,
-    /// What of it only timers and messages of workloads call.
-    pub host_only: BTreeSet<String>,
-    /// Origins whose pages may read what nodes answer in its place.
-    #[schemars(with = "Vec<String>")]
-    pub origins: BTreeSet<Origin>,
-}
-
 /// A deployed workload.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -213,7 +66,7 @@ pub struct Workload {
     pub version: u64,
     /// What that consists of.
     #[serde(flatten)]
-    pub spec: Spec,
+    pub spec: WorkloadSpec,
     /// The labels that it asks of the owners of shards.
     pub require_labels: Option<BTreeMap<String, String>>,
     /// What runs in its place on some shards.
@@ -289,7 +142,7 @@ pub struct Version {
     pub before: Option<u64>,
     /// What it consists of.
     #[serde(flatten)]
-    pub spec: Spec,
+    pub spec: WorkloadSpec,
     /// Calls since the last change of what runs.
     pub calls: u64,
     /// Those that it failed at.

@@ -19,7 +19,7 @@ use shardloom_protocol::kept::KeptName;
 use super::backup_dir::BackupDir;
 use super::client::{Client, ClientError, QUICK, SLOW};
 use super::contents;
-use super::manifest::{FileEntry, Manifest, ShardEntry, Spec, WorkloadEntry};
+use super::manifest::{FileEntry, Manifest, ShardEntry, WorkloadEntry};
 use super::shard_work::{PART_SILENCE_MAX, each_shard, tried};
 use super::{Global, bars, progress};
 
@@ -201,27 +201,11 @@ fn names(client: &Client) -> anyhow::Result<BTreeMap<String, KeptName>> {
 fn names_of_old(client: &Client) -> anyhow::Result<BTreeMap<String, KeptName>> {
     let kept = client.read(&LIST)?.value.into_iter().map(|workload| {
         let Workload { name, version, spec, require_labels, .. } = workload;
-        let spec = Spec {
-            component: spec.component.parse()?,
-            shard_function: spec.shard_function.map(|function| function.parse()).transpose()?,
-            config: spec.config,
-            limits: spec.limits,
-            http: spec.http,
-            grants: spec.grants,
-            state_scope: spec.state_scope,
-            read_only: spec.read_only,
-            callers: spec.callers,
-            key_limits: spec.key_limits,
-            timeout_ms: spec.timeout_ms,
-            hosts: spec.hosts,
-            host_only: spec.host_only,
-            origins: spec.origins,
-        };
         let mut kept = WorkloadEntry { name: name.clone(), version, spec, kept: None }.whole();
         kept.require_labels = require_labels.unwrap_or_default();
-        Ok((name, KeptName::Deployed(kept)))
+        (name, KeptName::Deployed(kept))
     });
-    kept.collect()
+    Ok(kept.collect())
 }
 
 /// The weigher, by its digest or by its name.

@@ -6,19 +6,15 @@ use anyhow::{Context, bail};
 use clap::Args;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
-use shardloom_api::workloads::{DEPLOY, Deploy as Deployed, Manifest};
-use shardloom_protocol::admission::{Callers, HostName, KeyLimit};
+use shardloom_api::manifest::Manifest;
+use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::grant::Grant;
-use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::origin::Origin;
-use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::canary::Share;
 
 use super::build::up_to_date;
 use super::client::{Answer, Client, ClientError, Outgoing, SLOW};
-use super::project::{DeployOptions, Project};
-use super::timeout::Timeout;
+use super::deploy_options::DeployOptions;
+use super::project::Project;
 use super::{Global, differences, progress};
 
 /// The largest file that is sent at all; nodes have their own, lower limit.
@@ -60,52 +56,8 @@ pub struct Deploy {
     /// A limit of the guest, such as deadline_ms or memory_bytes; may be repeated.
     #[arg(long, value_name = "LIMIT=NUMBER", value_parser = pair)]
     limit: Vec<(String, String)>,
-    /// Where the key of a request is, for a component of wasi:http: path:N (the Nth part of the path, from 1; a path that has none has the empty key), header:NAME, query:NAME,
-    /// cookie:NAME or whole-path. With ,random behind it (cookie:NAME,random) a request without one goes to some shard, instead of
-    /// being refused. With ,from-response (header:mcp-session-id,from-response) the component's first response names the header or cookie.
-    #[arg(long, value_name = "WHERE")]
-    key_from: Option<KeyFrom>,
-    /// Keep the instances of a component of wasi:http for more than one request.
-    #[arg(long)]
-    reuse: bool,
-    /// Pass the bodies of requests and responses on as they come, whatever their size; without it each is held whole. State can be used until
-    /// the response begins.
-    #[arg(long, conflicts_with = "reuse")]
-    stream: bool,
-    /// How much of its state a call sees: all that the workload keeps on the shard, or as an object what
-    /// calls of the same key have written. Left out, the shard's.
-    #[arg(long, value_name = "shard|object")]
-    state_scope: Option<StateScope>,
-    /// A method that writes nothing, or GET for a component of wasi:http: its calls are questions, and wait for no other call. For keys
-    /// with a state of their own; may be repeated.
-    #[arg(long, value_name = "METHOD")]
-    read_only: Vec<String>,
-    /// Who may call it: open (everybody who reaches a node; so it is by default), token (who has a token of the cluster, such as one of
-    /// `shardloom token create --role caller`), or jwt:ISSUER (who has a JSON Web Token of that issuer for the workload's name, or for AUDIENCE: jwt:ISSUER#AUDIENCE).
-    #[arg(long, value_name = "open|token|jwt:ISSUER")]
-    callers: Option<Callers>,
-    /// A method that only timers and messages of workloads call, or a path of a component of wasi:http with all that is below it:
-    /// clients are refused. In a path, * stands for one segment: '/rooms/*/release'. May be repeated.
-    #[arg(long, value_name = "METHOD|PATH")]
-    host_only: Vec<String>,
-    /// How many calls there may be for all keys that begin alike: tenant-a/=100/s, tenant-a/=600/min, or tenant-a/=8 (at once). A * stands for any text up to the
-    /// character behind it, and each text counts by itself: */=100/s. What is above is refused (429); may be repeated.
-    #[arg(long, value_name = "KEYS=CALLS")]
-    key_limit: Vec<KeyLimit>,
-    /// How long a call may take whose caller does not say: 500ms, 60s or 1m. A node allows no more than its timings.call_max_ms.
-    #[arg(long, value_name = "TIME")]
-    timeout: Option<Timeout>,
-    /// A host of its own, for a component of wasi:http: requests to http://HOST/... are for it, as those to /w/NAME/... are. May be repeated.
-    #[arg(long, value_name = "HOST")]
-    host: Vec<HostName>,
-    /// An origin (https://shop.example) whose pages may read why a node refuses their requests to a component of wasi:http; * for all. The component's
-    /// own responses say so themselves. May be repeated.
-    #[arg(long, value_name = "ORIGIN")]
-    origin: Vec<Origin>,
-    /// A host that the component may send requests to, as http:HOST or http:HOST:PORT, a workload that it may send messages to,
-    /// as call:WORKLOAD, or one that it may ask, as ask:WORKLOAD; may be repeated.
-    #[arg(long, value_name = "http:HOST|call:WORKLOAD|ask:WORKLOAD")]
-    grant: Vec<Grant>,
+    #[command(flatten)]
+    options: DeployOptions,
     /// Run the new version on this share of the shards only, beside the current one, until it is promoted or rolled back.
     #[arg(long, value_name = "PERCENT")]
     canary: Option<Share>,
@@ -125,21 +77,10 @@ impl Deploy {
             Ok((key, number))
         };
         let now = DeployOptions {
-            key_from: self.key_from,
-            reuse: self.reuse.then_some(true),
-            stream: self.stream.then_some(true),
-            state_scope: self.state_scope,
-            read_only: self.read_only.into_iter().collect(),
-            callers: self.callers,
-            key_limits: self.key_limit,
-            timeout: self.timeout,
-            allow_missing_imports: self.allow_missing_imports.then_some(true),
-            hosts: self.host.into_iter().collect(),
-            host_only: self.host_only.into_iter().collect(),
-            origins: self.origin.into_iter().collect(),
-            grants: self.grant,
+            allow_missing_imports: self.allow_missing_imports,
             config: self.config.into_iter().collect(),
             limits: self.limit.into_iter().map(limit).collect::<anyhow::Result<_>>()?,
+            ..self.options
         };
         let (name, component, options) = if self.file.is_dir() {
             let project = Project::open(&self.file)?;
@@ -152,17 +93,17 @@ impl Deploy {
                     self.file.display()
                 );
             }
-            (self.name.unwrap_or(project.name), component, project.deploy.with(now))
+            (self.name.unwrap_or(project.name), component, project.deploy.with(now)?)
         } else {
             let name = self.name.map_or_else(|| named_after(&self.file), Ok)?;
             (name, self.file, now)
         };
         let labels = self.require_label.into_iter().collect();
-        let deployed = deploy(&client, &name, &component, options, |manifest| {
+        let deployed = deploy(&client, &name, &component, options, |mut manifest| {
             let shard_function =
                 self.shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
-            let shard_function = shard_function.transpose()?;
-            Ok(Manifest { shard_function, require_labels: labels, canary: self.canary, ..manifest })
+            manifest.spec.shard_function = shard_function.transpose()?;
+            Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
         })?;
         global.output().print(&deployed.json, || told(&deployed.value))?;
         // Programs find it in the reply.
@@ -201,9 +142,10 @@ pub(super) fn deploy(
     add: impl FnOnce(Manifest) -> anyhow::Result<Manifest>,
 ) -> anyhow::Result<Answer<Deployed>> {
     // What is wrong with the options is said before anything is sent.
-    options.clone().manifest(Digest([0; 32]))?;
-    let query = UploadQuery { allow_missing_imports: options.allow_missing_imports.unwrap_or_default() };
-    let manifest = add(options.manifest(upload(client, component, &query)?)?)?;
+    options.clone().spec(Digest::default())?;
+    let query = UploadQuery { allow_missing_imports: options.allow_missing_imports };
+    let spec = options.spec(upload(client, component, &query)?)?;
+    let manifest = add(Manifest { spec, ..Manifest::default() })?;
     let wait = progress::wait(format!("every node compiles and tries {name}"));
     let deployed = client.ask(&DEPLOY, name, &(), &manifest, SLOW);
     wait.finish_and_clear();

@@ -26,6 +26,7 @@ mod completion;
 mod contents;
 pub mod credentials;
 mod deploy;
+mod deploy_options;
 pub mod descriptors;
 mod differences;
 mod endpoints;

@@ -15,15 +15,14 @@
 //!
 //! The first version wrote no `kept`, `undeployed`, `settings` and `built_in_weigher`, and passes over them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use shardloom_protocol::admission::{Admission, Callers, HostName, KeyLimit};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::grant::Grant;
 use shardloom_protocol::kept::{KeptName, KeptVersion, KeptWorkload, LeftName};
-use shardloom_protocol::origin::Origin;
-use shardloom_protocol::workload::{HttpSpec, StateScope, WorkloadLimits, WorkloadSpec};
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 /// The format that this version writes; it reads no newer one.
 pub(super) const FORMAT: u32 = 1;
@@ -75,41 +74,26 @@ pub(super) struct WorkloadEntry {
     #[serde(default)]
     pub(super) version: u64,
     /// What that consists of.
-    #[serde(flatten)]
-    pub(super) spec: Spec,
+    #[serde(flatten, serialize_with = "write_spec", deserialize_with = "read_spec")]
+    pub(super) spec: WorkloadSpec,
     /// All that was known of it.
     #[serde(default)]
     pub(super) kept: Option<KeptWorkload>,
 }
 
-/// What a workload consists of, as a deploy takes it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Spec {
-    pub(super) component: Digest,
-    pub(super) shard_function: Option<Digest>,
-    pub(super) config: BTreeMap<String, String>,
-    pub(super) limits: WorkloadLimits,
-    /// Backups from before this was kept have neither.
-    #[serde(default)]
-    pub(super) http: Option<HttpSpec>,
-    #[serde(default)]
-    pub(super) grants: Vec<Grant>,
-    #[serde(default, skip_serializing_if = "StateScope::is_default")]
-    pub(super) state_scope: StateScope,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) read_only: BTreeSet<String>,
-    #[serde(default, skip_serializing_if = "Callers::is_default")]
-    pub(super) callers: Callers,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) key_limits: Vec<KeyLimit>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) timeout_ms: Option<u32>,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) hosts: BTreeSet<HostName>,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) host_only: BTreeSet<String>,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) origins: BTreeSet<Origin>,
+/// Writes the fields that the first version knows, and of the others those that are set.
+fn write_spec<S: Serializer>(spec: &WorkloadSpec, to: S) -> Result<S::Ok, S::Error> {
+    let first = ["component", "shard_function", "config", "limits", "http", "grants"];
+    SpecFields::set(spec, &first).serialize(to)
+}
+
+/// Reads them. What every backup has must be there: a default in its place would restore something else.
+fn read_spec<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadSpec, D::Error> {
+    let fields = serde_json::Map::deserialize(from)?;
+    match ["component", "config", "limits"].into_iter().find(|name| !fields.contains_key(*name)) {
+        Some(name) => Err(D::Error::missing_field(name)),
+        None => WorkloadSpec::deserialize(fields).map_err(D::Error::custom),
+    }
 }
 
 /// A file of the backup.
@@ -220,7 +204,7 @@ impl Manifest {
 impl WorkloadEntry {
     /// A workload as its cluster knows it; none without a current version.
     fn of(name: String, kept: KeptWorkload) -> Option<WorkloadEntry> {
-        let spec = Spec::from(kept.version(kept.current)?.spec.clone());
+        let spec = kept.version(kept.current)?.spec.clone();
         Some(WorkloadEntry { name, version: kept.current, spec, kept: Some(kept) })
     }
 
@@ -229,7 +213,7 @@ impl WorkloadEntry {
         self.kept.clone().unwrap_or_else(|| {
             // Versions count from 1.
             let version = self.version.max(1);
-            let spec = WorkloadSpec::from(self.spec.clone());
+            let spec = self.spec.clone();
             KeptWorkload {
                 current: version,
                 newest: version,
@@ -241,55 +225,11 @@ impl WorkloadEntry {
     }
 }
 
-impl From<WorkloadSpec> for Spec {
-    fn from(spec: WorkloadSpec) -> Spec {
-        let Admission { callers, key_limits, timeout_ms, hosts, host_only, origins } = *spec.admission;
-        Spec {
-            component: spec.component,
-            shard_function: spec.shard_function,
-            config: spec.config,
-            limits: spec.limits,
-            http: spec.http,
-            grants: spec.grants,
-            state_scope: spec.state_scope,
-            read_only: spec.read_only,
-            callers,
-            key_limits,
-            timeout_ms,
-            hosts,
-            host_only,
-            origins,
-        }
-    }
-}
-
-impl From<Spec> for WorkloadSpec {
-    fn from(spec: Spec) -> WorkloadSpec {
-        WorkloadSpec {
-            component: spec.component,
-            shard_function: spec.shard_function,
-            config: spec.config,
-            limits: spec.limits,
-            http: spec.http,
-            grants: spec.grants,
-            state_scope: spec.state_scope,
-            read_only: spec.read_only,
-            admission: Box::new(Admission {
-                callers: spec.callers,
-                key_limits: spec.key_limits,
-                timeout_ms: spec.timeout_ms,
-                hosts: spec.hosts,
-                host_only: spec.host_only,
-                origins: spec.origins,
-            }),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
     use shardloom_protocol::kept::KeptCanary;
+    use shardloom_protocol::workload::{HttpSpec, WorkloadLimits};
     use shardloom_sharding::ids::ShardId;
 
     use super::*;
@@ -300,7 +240,6 @@ mod tests {
 
     fn spec(component: u8, shard_function: Option<u8>) -> WorkloadSpec {
         WorkloadSpec {
-            component: Digest([component; 32]),
             shard_function: shard_function.map(|function| Digest([function; 32])),
             config: BTreeMap::from([("word".to_owned(), "one".to_owned())]),
             limits: WorkloadLimits { state_bytes: Some(1_000_000), ..WorkloadLimits::default() },
@@ -311,8 +250,7 @@ mod tests {
             }),
             grants: vec!["http:example.org:443".parse().unwrap()],
             state_scope: if component == 3 { StateScope::Object } else { StateScope::Shard },
-            read_only: BTreeSet::new(),
-            admission: Default::default(),
+            ..WorkloadSpec::of(Digest([component; 32]))
         }
     }
 

@@ -76,7 +76,8 @@ fn opens(found: &WorkloadDetails, to: Option<u64>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use shardloom_api::workloads::{Spec, Version, Workload};
+    use shardloom_api::workloads::{Version, Workload};
+    use shardloom_protocol::workload::WorkloadSpec;
 
     use super::*;
 
@@ -85,10 +86,10 @@ mod tests {
         let version = |version, callers: &str, host_only: &[&str]| Version {
             version,
             before: Some(version - 1),
-            spec: Spec {
+            spec: WorkloadSpec {
                 callers: callers.parse().unwrap(),
                 host_only: host_only.iter().map(ToString::to_string).collect(),
-                ..Spec::default()
+                ..WorkloadSpec::default()
             },
             ..Version::default()
         };

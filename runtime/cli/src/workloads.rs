@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use shardloom_api::workloads::{LIST, SHOW, Spec, Workload, WorkloadDetails};
-use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse};
+use shardloom_api::workloads::{LIST, SHOW, Workload, WorkloadDetails};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, Setting, WorkloadSpec};
 
 use super::Global;
 use super::table::{Align, Table};
@@ -61,7 +62,7 @@ fn all(workloads: Vec<Workload>) -> String {
     ]);
     for workload in workloads {
         let spec = workload.spec;
-        let function = spec.shard_function.as_deref().map_or("built in".into(), shortened);
+        let function = spec.shard_function.as_ref().map_or("built in".into(), shortened);
         let canary = workload.canary.map(|canary| format!("{} on {}", canary.version, canary.share));
         table.row([
             workload.name,
@@ -148,24 +149,26 @@ fn one(details: WorkloadDetails) -> String {
     format!("{text}\n\n{table}")
 }
 
-fn shortened(digest: &str) -> String {
-    digest.chars().take(DIGEST_SHOWN).collect()
+fn shortened(digest: &Digest) -> String {
+    digest.to_string().chars().take(DIGEST_SHOWN).collect()
 }
 
 /// How callers reach it, and what it reaches itself: as a deploy would say it.
-fn flags(spec: &Spec) -> Vec<String> {
+fn flags(spec: &WorkloadSpec) -> Vec<String> {
     let mut flags = Vec::new();
     if let Some(http) = &spec.http {
         flags.push(format!("--key-from {}", http.key_from));
     }
-    if !spec.callers.is_default() {
-        flags.push(format!("--callers {}", spec.callers));
+    for Setting { flag, value, .. } in spec.settings() {
+        let value = match flag {
+            // These are about its state.
+            "state-scope" | "read-only" => continue,
+            "timeout" => value.parse().map_or(value, |ms| Timeout { ms }.to_string()),
+            "callers" | "host" => value,
+            _ => format!("'{value}'"),
+        };
+        flags.push(format!("--{flag} {value}"));
     }
-    flags.extend(spec.key_limits.iter().map(|limit| format!("--key-limit '{limit}'")));
-    flags.extend(spec.timeout_ms.map(|ms| format!("--timeout {}", Timeout { ms })));
-    flags.extend(spec.hosts.iter().map(|host| format!("--host {host}")));
-    flags.extend(spec.host_only.iter().map(|called| format!("--host-only '{called}'")));
-    flags.extend(spec.origins.iter().map(|origin| format!("--origin '{origin}'")));
     flags.extend(spec.grants.iter().map(|grant| format!("--grant {grant}")));
     flags
 }
@@ -187,18 +190,18 @@ mod tests {
 
     #[test]
     fn who_may_call_a_workload_is_told_as_its_deploy_said_it() {
-        let spec = Spec {
+        let spec = WorkloadSpec {
             callers: "token".parse().unwrap(),
             key_limits: vec!["*/=100/s".parse().unwrap()],
             timeout_ms: Some(300),
             hosts: ["shop.example".parse().unwrap()].into(),
             host_only: ["release".to_owned()].into(),
             origins: ["*".parse().unwrap()].into(),
-            ..Spec::default()
+            ..WorkloadSpec::default()
         };
         let words = "--callers token --key-limit '*/=100/s' --timeout 300ms --host shop.example --host-only 'release' \
                      --origin '*'";
         assert_eq!(flags(&spec).join(" "), words);
-        assert!(flags(&Spec::default()).is_empty());
+        assert!(flags(&WorkloadSpec::default()).is_empty());
     }
 }

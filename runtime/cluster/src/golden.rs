@@ -19,7 +19,7 @@ use openraft::{
 };
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::envelope::{self, Kind};
-use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, StateScope, WorkloadLimits, WorkloadSpec};
+use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, WorkloadLimits, WorkloadSpec};
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{
     Boot, ClusterId, DiskId, Epoch, NodeId, Position, Replica, ShardId, Tail, Term,
@@ -69,7 +69,6 @@ fn member(number: u64) -> Member {
 
 fn spec(number: u8) -> WorkloadSpec {
     WorkloadSpec {
-        component: Digest([number; 32]),
         shard_function: Some(Digest([9; 32])),
         config: BTreeMap::from([("word".to_owned(), "one".to_owned())]),
         limits: WorkloadLimits { deadline_ms: Some(500), state_bytes: Some(1 << 20), ..Default::default() },
@@ -79,9 +78,7 @@ fn spec(number: u8) -> WorkloadSpec {
             bodies: Bodies::Streamed,
         }),
         grants: vec!["http:example.org:443".parse().unwrap()],
-        state_scope: StateScope::Shard,
-        read_only: Default::default(),
-        admission: Default::default(),
+        ..WorkloadSpec::of(Digest([number; 32]))
     }
 }
 

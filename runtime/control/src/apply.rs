@@ -62,7 +62,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use shardloom_protocol::digest::Digest;
-    use shardloom_protocol::workload::{StateScope, WorkloadLimits, WorkloadSpec};
+    use shardloom_protocol::workload::WorkloadSpec;
     use shardloom_sharding::ids::NodeId;
     use shardloom_sharding::plan::WEIGHT_MAX;
 
@@ -91,17 +91,7 @@ mod tests {
     #[test]
     fn a_name_that_is_not_deployed_any_more_is_remembered_with_its_shard_function() {
         let mut state = founded();
-        let spec = |shard_function| WorkloadSpec {
-            component: Digest([1; 32]),
-            shard_function,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        };
+        let spec = |shard_function| WorkloadSpec { shard_function, ..WorkloadSpec::of(Digest([1; 32])) };
         let deploy = |function, replaces| {
             ControlCommand::DeployWorkload(DeployWorkload {
                 name: "w".into(),
@@ -138,17 +128,7 @@ mod tests {
     #[test]
     fn a_change_of_versions_goes_by_the_one_before_it_and_a_canary_is_on_its_shards() {
         let mut state = founded();
-        let spec = WorkloadSpec {
-            component: Digest([1; 32]),
-            shard_function: None,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        };
+        let spec = WorkloadSpec::of(Digest([1; 32]));
         let change =
             |base, change| ControlCommand::ChangeVersion(ChangeVersion { name: "w".into(), base, change });
         let back = || VersionChange::RollBack { to: None };

@@ -19,6 +19,7 @@ use crate::state::ControlState;
 /// added at the end.
 #[allow(missing_docs, reason = "each operation says what it is")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "commands are few, and none is on the path of a call")]
 pub enum ControlCommand {
     Found(Box<Founding>),
     AddMember(AddMember),

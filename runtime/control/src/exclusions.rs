@@ -197,7 +197,7 @@ impl Exclusions {
 #[cfg(test)]
 mod tests {
     use shardloom_protocol::digest::Digest;
-    use shardloom_protocol::workload::{StateScope, WorkloadLimits, WorkloadSpec};
+    use shardloom_protocol::workload::WorkloadSpec;
     use shardloom_sharding::ids::Term;
 
     use super::*;
@@ -284,17 +284,7 @@ mod tests {
         let mut state = cluster(3);
         let label = |key: &str, value: &str| Labels::from([(key.to_owned(), value.to_owned())]);
         state.as_mut().unwrap().members.get_mut(&NodeId(2)).unwrap().labels = label("disk", "nvme");
-        let spec = WorkloadSpec {
-            component: Digest([1; 32]),
-            shard_function: None,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        };
+        let spec = WorkloadSpec::of(Digest([1; 32]));
         let deploy = |name: &str, replaces, labels| {
             ControlCommand::DeployOnLabels(DeployOnLabels {
                 name: name.into(),

@@ -60,19 +60,36 @@ const UNDIVIDED_BATCH_BYTES_MAX: u64 = 1 << 20;
 
 /// The level that a workload needs.
 pub fn of_spec(spec: &WorkloadSpec) -> Level {
-    let is_key_given =
-        spec.http.as_ref().is_some_and(|http| matches!(http.key_from, KeyFrom::FromResponse(_)));
-    let asks = spec.grants.iter().any(|grant| matches!(grant, Grant::Ask { .. }));
-    if asks || !spec.admission.host_only.is_empty() || !spec.admission.origins.is_empty() {
+    // Every field is named, so that none is without a level: older builds cannot read its word.
+    let WorkloadSpec {
+        component: _,
+        shard_function: _,
+        config: _,
+        limits,
+        http,
+        grants,
+        state_scope,
+        read_only,
+        callers,
+        key_limits,
+        timeout_ms,
+        hosts,
+        host_only,
+        origins,
+    } = spec;
+    let is_key_given = http.as_ref().is_some_and(|http| matches!(http.key_from, KeyFrom::FromResponse(_)));
+    let asks = grants.iter().any(|grant| matches!(grant, Grant::Ask { .. }));
+    if asks || !host_only.is_empty() || !origins.is_empty() {
         return Level(9);
     }
-    if is_key_given || !spec.admission.is_default() {
+    let is_bounded = !key_limits.is_empty() || timeout_ms.is_some();
+    if is_key_given || is_bounded || !callers.is_default() || !hosts.is_empty() {
         return Level(8);
     }
-    let sends = spec.grants.iter().any(|grant| matches!(grant, Grant::Call { .. }));
-    let writes_more = spec.limits.value_bytes.is_some_and(|bytes| bytes > UNDIVIDED_VALUE_BYTES_MAX)
-        || spec.limits.batch_bytes.is_some_and(|bytes| bytes > UNDIVIDED_BATCH_BYTES_MAX);
-    match (sends || writes_more || !spec.read_only.is_empty(), spec.state_scope.is_default()) {
+    let sends = grants.iter().any(|grant| matches!(grant, Grant::Call { .. }));
+    let writes_more = limits.value_bytes.is_some_and(|bytes| bytes > UNDIVIDED_VALUE_BYTES_MAX)
+        || limits.batch_bytes.is_some_and(|bytes| bytes > UNDIVIDED_BATCH_BYTES_MAX);
+    match (sends || writes_more || !read_only.is_empty(), state_scope.is_default()) {
         (true, _) => Level(7),
         (false, false) => Level(5),
         (false, true) => LEVEL_MIN,

@@ -312,22 +312,12 @@ impl Workload {
 mod tests {
     use shardloom_protocol::digest::Digest;
     use shardloom_protocol::key_from::KeyFrom;
-    use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, StateScope, WorkloadLimits};
+    use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse};
 
     use super::*;
 
     fn spec(component: u8) -> WorkloadSpec {
-        WorkloadSpec {
-            component: Digest([component; 32]),
-            shard_function: None,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        }
+        WorkloadSpec::of(Digest([component; 32]))
     }
 
     fn half() -> (Share, Vec<ShardId>) {

@@ -134,10 +134,7 @@ impl ControlState {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use shardloom_protocol::digest::Digest;
-    use shardloom_protocol::workload::WorkloadLimits;
     use shardloom_sharding::ids::{NodeId, Term};
 
     use super::*;
@@ -153,17 +150,8 @@ mod tests {
     }
 
     fn deploy() -> ControlCommand {
-        let spec = WorkloadSpec {
-            component: Digest([1; 32]),
-            shard_function: Some(Digest([2; 32])),
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        };
+        let spec =
+            WorkloadSpec { shard_function: Some(Digest([2; 32])), ..WorkloadSpec::of(Digest([1; 32])) };
         ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec, replaces: 0 })
     }
 

@@ -37,7 +37,7 @@ export function versionCard(workload, current) {
     say(half, latency(version.p50_ms));
     say(most, latency(version.p99_ms));
     const at = version.deployed_at_unix_ms;
-    const other = isCanary && current ? differences(version, current) : [];
+    const other = isCanary && current ? differences(workload, version, current) : [];
     const differs =
       other.length > 0 ? ` It differs from version ${current?.version} in ${other.join(", ")}.` : "";
     say(
@@ -49,26 +49,42 @@ export function versionCard(workload, current) {
 }
 
 /**
- * In what two versions differ, by the names of their settings.
+ * What settings are called, in the order in which they are told. Any other is called as the API calls it.
  *
+ * @type {Record<string, string>}
+ */
+const CALLED = {
+  component: "its component",
+  shard_function: "its shard function",
+  limits: "its limits",
+  grants: "its grants",
+  http: "how requests reach it",
+  read_only: "its read-only methods",
+  callers: "who may call it",
+  key_limits: "how many calls it takes",
+  hosts: "its hosts",
+  host_only: "what only the host calls",
+  origins: "the origins that may read refusals",
+};
+
+/** Fields that are not told, or not as a whole. */
+const UNTOLD = ["version", "config", "state_scope", "timeout_ms"];
+
+/**
+ * In what two versions differ, by the names of their settings: the fields that their workload has as well.
+ *
+ * @param {WorkloadDetails} workload
  * @param {Version} one
  * @param {Version} other
  */
-function differences(one, other) {
+function differences(workload, one, other) {
+  const shared = Object.keys(one).filter((field) => field in workload && !UNTOLD.includes(field));
   /** @type {[string, unknown, unknown][]} */
-  const parts = [
-    ["its component", one.component, other.component],
-    ["its shard function", one.shard_function, other.shard_function],
-    ["its limits", one.limits, other.limits],
-    ["its grants", one.grants, other.grants],
-    ["how requests reach it", one.http, other.http],
-    ["its read-only methods", one.read_only, other.read_only],
-    ["who may call it", one.callers, other.callers],
-    ["how many calls it takes", one.key_limits, other.key_limits],
-    ["its hosts", one.hosts, other.hosts],
-    ["what only the host calls", one.host_only, other.host_only],
-    ["the origins that may read refusals", one.origins, other.origins],
-  ];
+  const parts = [...new Set([...Object.keys(CALLED), ...shared])].map((field) => [
+    CALLED[field] ?? `its ${field.replaceAll("_", " ")}`,
+    Reflect.get(one, field),
+    Reflect.get(other, field),
+  ]);
   const names = new Set([...Object.keys(one.config), ...Object.keys(other.config)]);
   for (const name of names) parts.push([`the setting ${name}`, one.config[name], other.config[name]]);
   return parts.flatMap(([name, a, b]) => (JSON.stringify(a) === JSON.stringify(b) ? [] : [name]));

@@ -1,12 +1,9 @@
 //! Who may call a workload, how often, for how long and by which names: said at its deploy, and held by the node that a client calls.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-
-use crate::origin::Origin;
 
 /// Bytes of an issuer's address with its audience.
 const ISSUER_BYTES_MAX: usize = 2_000;
@@ -14,30 +11,6 @@ const ISSUER_BYTES_MAX: usize = 2_000;
 const HOST_BYTES_MAX: usize = 253;
 /// Bytes of a bound on keys, as it is written.
 const KEY_LIMIT_BYTES_MAX: usize = 1_000;
-
-/// How a workload takes calls. By default everybody's, at any rate.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Admission {
-    /// Who may call it.
-    pub callers: Callers,
-    /// Bounds on the calls for some of its keys.
-    pub key_limits: Vec<KeyLimit>,
-    /// How long a call may take whose caller does not say, in milliseconds; the node's default where there is none.
-    pub timeout_ms: Option<u32>,
-    /// Hosts of its own: requests that name one are for it, whatever their path.
-    pub hosts: BTreeSet<HostName>,
-    /// Methods, or paths of a component of wasi:http, that timers and messages of workloads call, and no client.
-    pub host_only: BTreeSet<String>,
-    /// Origins whose pages may read what nodes answer in its place.
-    pub origins: BTreeSet<Origin>,
-}
-
-impl Admission {
-    /// Whether it is that of a deploy which says nothing.
-    pub fn is_default(&self) -> bool {
-        *self == Admission::default()
-    }
-}
 
 /// The name of a host, without a port, in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -51,6 +51,7 @@ pub struct KeptVersion {
     /// The version that was current when it was deployed: a rollback goes there.
     pub before: Option<u64>,
     /// What it consists of.
+    #[serde(with = "crate::written_spec")]
     pub spec: WorkloadSpec,
 }
 

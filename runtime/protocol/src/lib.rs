@@ -28,3 +28,4 @@ pub mod trailers;
 mod transfer;
 pub mod waits;
 pub mod workload;
+mod written_spec;

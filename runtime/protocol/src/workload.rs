@@ -1,40 +1,155 @@
-//! What a deployed workload is, as the control log keeps it and as nodes tell each other.
+//! What a deployed workload is: one type for the API, the control log, backups and the command line.
+//!
+//! To add a setting: a field of [`WorkloadSpec`], with its line in [`WorkloadSpec::settings`] and in
+//! `take_word`; its level of formats in `control/src/level.rs`; its flag in `cli/src/deploy_options.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::fmt;
-use std::num::ParseIntError;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::admission::{Admission, CallersError, HostNameError, KeyLimitError};
+use crate::admission::{Callers, HostName, KeyLimit};
 use crate::digest::Digest;
-use crate::grant::{Grant, GrantError};
+use crate::grant::Grant;
 use crate::key_from::KeyFrom;
-use crate::origin::OriginError;
+use crate::origin::Origin;
 
 /// What one version of a workload consists of.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "WrittenSpec", try_from = "WrittenSpec")]
+// The comments of the fields are those of `/v1/openapi.json`, and their order is that of JSON. With `remote`
+// serde derives plain functions, for the form with names: the traits are in `written_spec`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(remote = "Self", default)]
 pub struct WorkloadSpec {
-    /// The component that handles the calls.
+    /// The sha256 of the component that handles the calls.
+    #[schemars(with = "String")]
     pub component: Digest,
-    /// The component that picks the shard of a key; the built-in function does where there is none.
+    /// The sha256 of a component that says which shard a key belongs to.
+    #[schemars(with = "Option<String>")]
     pub shard_function: Option<Digest>,
-    /// What the guest reads through `wasi:config`.
+    /// Settings that the guest can read. Readers see their names alone.
     pub config: BTreeMap<String, String>,
-    /// Where this workload's bounds differ from the defaults.
+    /// Limits that differ from the defaults, by name.
+    #[schemars(with = "BTreeMap<String, Option<u64>>")]
     pub limits: WorkloadLimits,
-    /// How HTTP requests reach it; none for a handler of calls.
+    /// How HTTP requests reach it, for a component of wasi:http.
+    #[schemars(with = "Option<Http>")]
     pub http: Option<HttpSpec>,
-    /// What it may reach beyond its own state.
+    /// What it may reach besides its own state, such as http:api.example.com.
+    #[schemars(with = "Vec<String>")]
     pub grants: Vec<Grant>,
-    /// How much of its state a call sees.
+    /// How much of its state a call sees: that of the `shard`, or that of its key (`object`).
+    #[schemars(with = "String")]
     pub state_scope: StateScope,
-    /// Methods that write nothing: their calls for one object run beside each other.
+    /// Methods that write nothing, of a workload whose keys are objects: their calls for one key run beside
+    /// each other.
     pub read_only: BTreeSet<String>,
-    /// Who may call it, and how often.
-    pub admission: Box<Admission>,
+    /// Who may call it: `open` (everybody), `token` (who has one of the cluster) or `jwt:ISSUER`.
+    #[schemars(with = "String")]
+    pub callers: Callers,
+    /// Bounds on the calls for keys that begin alike, such as tenant-a/=100/s.
+    #[schemars(with = "Vec<String>")]
+    pub key_limits: Vec<KeyLimit>,
+    /// How long a call may take whose caller does not say, in milliseconds.
+    pub timeout_ms: Option<u32>,
+    /// Hosts of its own, for a component of wasi:http: requests that name one are for it, whatever their
+    /// path.
+    #[schemars(with = "Vec<String>")]
+    pub hosts: BTreeSet<HostName>,
+    /// Methods, or paths of a component of wasi:http, that timers and messages of workloads call, and no
+    /// client.
+    pub host_only: BTreeSet<String>,
+    /// Origins whose pages may read what nodes answer in its place, such as `https://shop.example`.
+    #[schemars(with = "Vec<String>")]
+    pub origins: BTreeSet<Origin>,
+}
+
+impl WorkloadSpec {
+    /// That of a deploy of this component that says nothing else.
+    pub fn of(component: Digest) -> WorkloadSpec {
+        WorkloadSpec { component, ..WorkloadSpec::default() }
+    }
+
+    /// What the fields behind `grants` say, where they are not as by default. The control log keeps this, in
+    /// this order; people see it where a workload is shown, and where two versions differ.
+    pub fn settings(&self) -> Vec<Setting> {
+        // Every field is named, so that none can be left out of the control log.
+        let WorkloadSpec {
+            component: _,
+            shard_function: _,
+            config: _,
+            limits: _,
+            http: _,
+            grants: _,
+            state_scope,
+            read_only,
+            callers,
+            key_limits,
+            timeout_ms,
+            hosts,
+            host_only,
+            origins,
+        } = self;
+        let mut all = Vec::new();
+        all.extend(Setting::one("state-scope", (!state_scope.is_default()).then_some(state_scope)));
+        all.extend(Setting::each("read-only", read_only));
+        all.extend(Setting::one("callers", (!callers.is_default()).then_some(callers)));
+        all.extend(Setting::each("key-limit", key_limits));
+        all.extend(Setting::one("timeout", timeout_ms.as_ref()));
+        all.extend(Setting::each("host", hosts));
+        all.extend(Setting::each("host-only", host_only));
+        all.extend(Setting::each("origin", origins));
+        all
+    }
+
+    /// Takes in a [`Setting::word`], or a grant.
+    pub(crate) fn take_word(&mut self, word: &str) -> Result<(), Box<dyn Error>> {
+        match word.split_once(':').unwrap_or_default() {
+            ("state", "object") => self.state_scope = StateScope::Object,
+            ("read-only", method) => drop(self.read_only.insert(method.to_owned())),
+            ("callers", callers) => self.callers = callers.parse()?,
+            ("key-limit", limit) => self.key_limits.push(limit.parse()?),
+            ("timeout-ms", ms) => self.timeout_ms = Some(ms.parse()?),
+            ("host", host) => drop(self.hosts.insert(host.parse()?)),
+            ("host-only", called) => drop(self.host_only.insert(called.to_owned())),
+            ("origin", origin) => drop(self.origins.insert(origin.parse()?)),
+            _ => self.grants.push(word.parse()?),
+        }
+        Ok(())
+    }
+}
+
+/// A flag of `shardloom deploy` with one value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Setting {
+    /// The flag, without its dashes.
+    pub flag: &'static str,
+    /// The value. That of `timeout` is a number of milliseconds.
+    pub value: String,
+    /// Whether the flag may be given several times.
+    pub may_repeat: bool,
+}
+
+impl Setting {
+    fn one(flag: &'static str, value: Option<&impl ToString>) -> Option<Setting> {
+        value.map(|value| Setting { flag, value: value.to_string(), may_repeat: false })
+    }
+
+    fn each(flag: &'static str, values: impl IntoIterator<Item: ToString>) -> impl Iterator<Item = Setting> {
+        values.into_iter().map(move |value| Setting { flag, value: value.to_string(), may_repeat: true })
+    }
+
+    /// It as the control log keeps it.
+    pub(crate) fn word(&self) -> String {
+        let name = match self.flag {
+            "state-scope" => "state",
+            "timeout" => "timeout-ms",
+            flag => flag,
+        };
+        format!("{name}:{}", self.value)
+    }
 }
 
 /// How much of a workload's state a call sees.
@@ -74,118 +189,6 @@ impl FromStr for StateScope {
     }
 }
 
-/// A specification as it stands in control logs and backups. Its fields are encoded by position since the
-/// first release, so what came later is a word among the grants.
-#[derive(Serialize, Deserialize)]
-struct WrittenSpec {
-    component: Digest,
-    shard_function: Option<Digest>,
-    config: BTreeMap<String, String>,
-    limits: WorkloadLimits,
-    http: Option<HttpSpec>,
-    grants: Vec<String>,
-}
-
-/// The word of [`StateScope::Object`] there.
-const OBJECT_SCOPE: &str = "state:object";
-/// What stands there before each method of [`WorkloadSpec::read_only`].
-const READ_ONLY: &str = "read-only:";
-/// What stands there before [`Admission::callers`].
-const CALLERS: &str = "callers:";
-/// What stands there before each of [`Admission::key_limits`].
-const KEY_LIMIT: &str = "key-limit:";
-/// What stands there before [`Admission::timeout_ms`].
-const TIMEOUT_MS: &str = "timeout-ms:";
-/// What stands there before each of [`Admission::hosts`].
-const HOST: &str = "host:";
-/// What stands there before each of [`Admission::host_only`].
-const HOST_ONLY: &str = "host-only:";
-/// What stands there before each of [`Admission::origins`].
-const ORIGIN: &str = "origin:";
-
-impl From<WorkloadSpec> for WrittenSpec {
-    fn from(spec: WorkloadSpec) -> WrittenSpec {
-        let WorkloadSpec {
-            component,
-            shard_function,
-            config,
-            limits,
-            http,
-            grants,
-            state_scope,
-            read_only,
-            admission,
-        } = spec;
-        let scope = (state_scope == StateScope::Object).then(|| OBJECT_SCOPE.to_owned());
-        let read_only = read_only.into_iter().map(|method| format!("{READ_ONLY}{method}"));
-        let Admission { callers, key_limits, timeout_ms, hosts, host_only, origins } = *admission;
-        let callers = (!callers.is_default()).then(|| format!("{CALLERS}{callers}"));
-        let key_limits = key_limits.into_iter().map(|limit| format!("{KEY_LIMIT}{limit}"));
-        let timeout = timeout_ms.map(|ms| format!("{TIMEOUT_MS}{ms}"));
-        let hosts = hosts.into_iter().map(|host| format!("{HOST}{host}"));
-        let words = scope.into_iter().chain(read_only).chain(callers).chain(key_limits);
-        let host_only = host_only.into_iter().map(|called| format!("{HOST_ONLY}{called}"));
-        let origins = origins.into_iter().map(|origin| format!("{ORIGIN}{origin}"));
-        let words = words.chain(timeout).chain(hosts).chain(host_only).chain(origins);
-        let grants = grants.into_iter().map(String::from).chain(words).collect();
-        WrittenSpec { component, shard_function, config, limits, http, grants }
-    }
-}
-
-/// One of those words says nothing.
-#[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-enum WordError {
-    Grant(#[from] GrantError),
-    Callers(#[from] CallersError),
-    KeyLimit(#[from] KeyLimitError),
-    Timeout(#[from] ParseIntError),
-    Host(#[from] HostNameError),
-    Origin(#[from] OriginError),
-}
-
-impl TryFrom<WrittenSpec> for WorkloadSpec {
-    type Error = WordError;
-
-    fn try_from(written: WrittenSpec) -> Result<WorkloadSpec, WordError> {
-        let WrittenSpec { component, shard_function, config, limits, http, grants: words } = written;
-        let (mut grants, mut read_only) = (Vec::new(), BTreeSet::new());
-        let (mut state_scope, mut admission) = (StateScope::Shard, Admission::default());
-        for word in words {
-            if word == OBJECT_SCOPE {
-                state_scope = StateScope::Object;
-            } else if let Some(method) = word.strip_prefix(READ_ONLY) {
-                read_only.insert(method.to_owned());
-            } else if let Some(callers) = word.strip_prefix(CALLERS) {
-                admission.callers = callers.parse()?;
-            } else if let Some(limit) = word.strip_prefix(KEY_LIMIT) {
-                admission.key_limits.push(limit.parse()?);
-            } else if let Some(ms) = word.strip_prefix(TIMEOUT_MS) {
-                admission.timeout_ms = Some(ms.parse()?);
-            } else if let Some(host) = word.strip_prefix(HOST) {
-                admission.hosts.insert(host.parse()?);
-            } else if let Some(called) = word.strip_prefix(HOST_ONLY) {
-                admission.host_only.insert(called.to_owned());
-            } else if let Some(origin) = word.strip_prefix(ORIGIN) {
-                admission.origins.insert(origin.parse()?);
-            } else {
-                grants.push(word.parse()?);
-            }
-        }
-        Ok(WorkloadSpec {
-            component,
-            shard_function,
-            config,
-            limits,
-            http,
-            grants,
-            state_scope,
-            read_only,
-            admission: Box::new(admission),
-        })
-    }
-}
-
 /// How HTTP requests reach a component of wasi:http.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -198,6 +201,20 @@ pub struct HttpSpec {
     /// Whether bodies are held whole.
     #[serde(default)]
     pub bodies: Bodies,
+}
+
+/// [`HttpSpec`] for the description.
+#[derive(JsonSchema)]
+#[schemars(inline)]
+#[expect(dead_code, reason = "only its description is used")]
+struct Http {
+    /// Where a request's key is: path:N, header:NAME, query:NAME, cookie:NAME or whole-path; `,random` or
+    /// `,from-response` may follow.
+    key_from: String,
+    /// How long an instance lives: never (one request) or always.
+    reuse: Option<String>,
+    /// How bodies pass through a node: whole or streamed.
+    bodies: Option<String>,
 }
 
 /// How the bodies of requests and responses pass through a node.

@@ -119,7 +119,7 @@ mod tests {
     fn a_workload_that_is_not_there_or_of_another_kind_is_said_before_anything_is_sent() {
         let rows = json!([{ "name": "words", "http": null, "shard_function": null },
                           { "name": "site", "http": { "key_from": "path:1" }, "shard_function": null },
-                          { "name": "tenants", "http": null, "shard_function": "ab" }]);
+                          { "name": "tenants", "http": null, "shard_function": "ab".repeat(32) }]);
         let rows: Vec<Workload> = serde_json::from_value(rows).unwrap();
         let of = |name, kind| check(&rows, name, kind).map_err(|error| error.to_string());
         assert_eq!(of("words", Kind::Handler), Ok(false));

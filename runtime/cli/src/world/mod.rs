@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-use shardloom_api::workloads::Manifest;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::workload::WorkloadSpec;
 
 use super::project::{PROJECT_FILE, Project};
 use session::Session;
@@ -30,7 +30,7 @@ pub struct World {
 /// What a project deploys.
 struct Deployed {
     name: String,
-    manifest: Manifest,
+    spec: WorkloadSpec,
 }
 
 impl World {
@@ -56,9 +56,6 @@ fn project_around(place: &Path) -> Option<PathBuf> {
 fn deployed(directory: &Path) -> anyhow::Result<Deployed> {
     let Project { name, deploy, .. } = Project::open(directory)?;
     // No component is run here.
-    let manifest = deploy.manifest(Digest([0; 32]));
-    Ok(Deployed {
-        name,
-        manifest: manifest.with_context(|| directory.join(PROJECT_FILE).display().to_string())?,
-    })
+    let spec = deploy.spec(Digest([0; 32]));
+    Ok(Deployed { name, spec: spec.with_context(|| directory.join(PROJECT_FILE).display().to_string())? })
 }

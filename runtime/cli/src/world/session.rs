@@ -1,7 +1,6 @@
 //! What a test asks for: calls begin and end, time passes, messages are delivered.
 
 use anyhow::{Context, bail};
-use shardloom_api::workloads::Manifest;
 use shardloom_objects::bounds::{Refused, WriteBounds};
 use shardloom_objects::feed::check_hint;
 use shardloom_objects::key_layout::split;
@@ -10,7 +9,7 @@ use shardloom_objects::object::KEY_BYTES_MAX;
 use shardloom_objects::questions::{self, Purpose};
 use shardloom_objects::world::{Call, Waiting, World};
 use shardloom_protocol::live::{Entry, Event, ObjectName, Question};
-use shardloom_protocol::workload::StateScope;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::timers::Run;
 
 use super::Deployed;
@@ -40,9 +39,9 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(project: Option<Deployed>) -> Session {
-        let manifest = project.as_ref().map(|project| &project.manifest);
-        let scope = manifest.map(|manifest| manifest.state_scope).unwrap_or_default();
-        let world = World::new(scope, bounds_of(manifest));
+        let spec = project.as_ref().map(|project| &project.spec);
+        let scope = spec.map(|spec| spec.state_scope).unwrap_or_default();
+        let world = World::new(scope, bounds_of(spec));
         let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
         let (key, method, purpose, told) = Default::default();
         Session { project, world, name, call: None, purpose, asking: None, told, key, method }
@@ -59,8 +58,8 @@ impl Session {
         said.into_line()
     }
 
-    fn manifest(&self) -> Option<&Manifest> {
-        self.project.as_ref().map(|project| &project.manifest)
+    fn spec(&self) -> Option<&WorkloadSpec> {
+        self.project.as_ref().map(|project| &project.spec)
     }
 
     fn carry_out(&mut self, word: &str, mut asked: Asked<'_>) -> anyhow::Result<Said> {
@@ -68,7 +67,7 @@ impl Session {
         match word {
             "reset" => {
                 *self = Session::new(self.project.take());
-                let config = self.manifest().into_iter().flat_map(|manifest| &manifest.config);
+                let config = self.spec().into_iter().flat_map(|spec| &spec.config);
                 Ok(config.fold(said.text(&self.name), |said, (name, value)| said.text(name).text(value)))
             }
             "now" => Ok(said.text(self.world.now())),
@@ -128,7 +127,7 @@ impl Session {
                 batch_bytes: asked.next()?,
                 state_bytes: asked.next()?,
             },
-            None => bounds_of(self.manifest()),
+            None => bounds_of(self.spec()),
         };
         Ok(())
     }
@@ -142,12 +141,12 @@ impl Session {
 
     fn begin(&mut self, key: &str, method: String) -> anyhow::Result<()> {
         self.expect_no_call()?;
-        let is_object = self.manifest().is_some_and(|manifest| manifest.state_scope == StateScope::Object);
+        let is_object = self.spec().is_some_and(|spec| spec.state_scope == StateScope::Object);
         if is_object && (key.len() > KEY_BYTES_MAX || key.contains('\0')) {
             bail!("the key of an object has at most {KEY_BYTES_MAX} bytes, and no zero byte");
         }
         self.call = Some(self.world.begin(key)?);
-        if self.manifest().is_some_and(|manifest| manifest.read_only.contains(&method)) {
+        if self.spec().is_some_and(|spec| spec.read_only.contains(&method)) {
             self.purpose = Purpose::Question;
         }
         (self.key, self.method) = (key.to_owned(), method);
@@ -180,7 +179,7 @@ impl Session {
             other => bail!("no call ends as {other:?}"),
         };
         let (method, writes) = (&self.method, run == Run::Done && !call.transaction.is_empty());
-        let is_read_only = self.manifest().is_some_and(|manifest| manifest.read_only.contains(method));
+        let is_read_only = self.spec().is_some_and(|spec| spec.read_only.contains(method));
         match purpose {
             Purpose::Call => self.keep(call, run)?,
             _ if !writes => {}
@@ -216,8 +215,8 @@ impl Session {
         let own = self.name.clone();
         if let Some(to) = to.filter(|to| *to != own) {
             let is_granted =
-                |manifest: &Manifest| manifest.grants.iter().any(|grant| grant.allows_questions(&to));
-            if !self.manifest().is_none_or(is_granted) {
+                |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_questions(&to));
+            if !self.spec().is_none_or(is_granted) {
                 let words =
                     format!("{own} may ask {to:?} nothing: add \"ask:{to}\" to grants in shardloom.toml");
                 return Err(Refused::NotGranted(words).into());
@@ -248,8 +247,8 @@ impl Session {
     fn send(&mut self, mut asked: Asked<'_>) -> anyhow::Result<()> {
         let (own, to) = (&self.name, asked.maybe::<String>()?);
         let to = to.as_ref().unwrap_or(own);
-        let is_granted = |manifest: &Manifest| manifest.grants.iter().any(|grant| grant.allows_messages(to));
-        let known = match to == own || self.manifest().is_none_or(is_granted) {
+        let is_granted = |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_messages(to));
+        let known = match to == own || self.spec().is_none_or(is_granted) {
             true => Ok(0),
             false => Err(format!(
                 "{own} may send nothing to {to:?}: add \"call:{to}\" to grants in shardloom.toml"
@@ -281,8 +280,8 @@ impl Session {
     }
 }
 
-fn bounds_of(manifest: Option<&Manifest>) -> WriteBounds {
-    manifest.map(|manifest| WriteBounds::of(&manifest.limits)).unwrap_or_default()
+fn bounds_of(spec: Option<&WorkloadSpec>) -> WriteBounds {
+    spec.map(|spec| WriteBounds::of(&spec.limits)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -292,10 +291,10 @@ mod tests {
     use super::*;
 
     /// Runs lines of plain words in a project, each with what it is answered.
-    fn check(change: impl FnOnce(&mut Manifest), script: &[(&str, &str)]) {
-        let mut manifest = Manifest { state_scope: StateScope::Object, ..Manifest::of(Digest([0; 32])) };
-        change(&mut manifest);
-        let mut session = Session::new(Some(Deployed { name: "shop".into(), manifest }));
+    fn check(change: impl FnOnce(&mut WorkloadSpec), script: &[(&str, &str)]) {
+        let mut spec = WorkloadSpec { state_scope: StateScope::Object, ..WorkloadSpec::of(Digest([0; 32])) };
+        change(&mut spec);
+        let mut session = Session::new(Some(Deployed { name: "shop".into(), spec }));
         for (line, expected) in script {
             let mut words = line.split(' ');
             let first = Said::new(words.next().unwrap());
@@ -376,7 +375,7 @@ mod tests {
     #[test]
     fn a_message_that_fails_holds_up_its_key_alone() {
         check(
-            |manifest| manifest.grants.push("call:billing".parse().unwrap()),
+            |spec| spec.grants.push("call:billing".parse().unwrap()),
             &[
                 ("begin ada pay", "ok"),
                 ("send - bob take 1", "ok"),
@@ -399,7 +398,7 @@ mod tests {
     #[test]
     fn a_question_runs_within_its_call_and_followers_hear_of_calls_that_are_done() {
         check(
-            |manifest| manifest.grants = ["ask:stock".parse().unwrap()].into(),
+            |spec| spec.grants = ["ask:stock".parse().unwrap()].into(),
             &[
                 ("begin ada add", "ok"),
                 ("set - n 1", "ok"),
@@ -427,9 +426,9 @@ mod tests {
 
     #[test]
     fn limits_grants_and_read_only_methods_are_those_of_the_project() {
-        let narrow = |manifest: &mut Manifest| {
-            manifest.limits.value_bytes = Some(2);
-            manifest.read_only.insert("get".into());
+        let narrow = |spec: &mut WorkloadSpec| {
+            spec.limits.value_bytes = Some(2);
+            spec.read_only.insert("get".into());
         };
         let not_granted =
             r#"refused shop may send nothing to "mail": add "call:mail" to grants in shardloom.toml"#;

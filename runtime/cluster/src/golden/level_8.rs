@@ -19,8 +19,8 @@ const LEVEL_8: &str = include_str!("../level-8.golden");
 /// Examples of what level 8 has added. They follow the entries of level 7.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let mut guarded = spec(8);
-    guarded.admission.callers = "jwt:https://login.example#shop".parse().unwrap();
-    guarded.admission.key_limits = vec!["*/=100/s".parse().unwrap()];
+    guarded.callers = "jwt:https://login.example#shop".parse().unwrap();
+    guarded.key_limits = vec!["*/=100/s".parse().unwrap()];
     let deploy = DeployWorkload { name: "u".into(), spec: guarded, replaces: 0 };
     let drain = Decision::Stand(MemberStanding::Draining);
     let sealed = Sealed { key: 7, bytes: vec![1, 2, 3] };

@@ -19,8 +19,8 @@ const LEVEL_9: &str = include_str!("../level-9.golden");
 fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
     let raise = RaiseLevel { level: Level(9), proven: [1, 4, 5].map(NodeId).into() };
     let mut reserving = spec(9);
-    reserving.admission.host_only = ["release".to_owned()].into();
-    reserving.admission.origins = ["https://shop.example".parse().unwrap()].into();
+    reserving.host_only = ["release".to_owned()].into();
+    reserving.origins = ["https://shop.example".parse().unwrap()].into();
     let deploy = DeployWorkload { name: "v".into(), spec: reserving, replaces: 0 };
     let limited = |name: &str| CreateLimitedToken {
         token: CreateAccessToken { name: name.into(), role: TokenRole::Deployer, digest: Digest([9; 32]) },

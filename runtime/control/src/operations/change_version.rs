@@ -89,8 +89,6 @@ impl Operation for ChangeVersion {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use shardloom_protocol::digest::Digest;
     use shardloom_sharding::ids::Term;
 
@@ -113,17 +111,7 @@ mod tests {
     fn a_deploy_and_a_rollback_are_told_with_their_versions() {
         let mut state = founded();
         let component = Digest([3; 32]);
-        let spec = shardloom_protocol::workload::WorkloadSpec {
-            component,
-            shard_function: None,
-            config: BTreeMap::new(),
-            limits: shardloom_protocol::workload::WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: Default::default(),
-            read_only: Default::default(),
-            admission: Default::default(),
-        };
+        let spec = shardloom_protocol::workload::WorkloadSpec::of(component);
         let deploy = |replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec: spec.clone(), replaces })
         };

@@ -238,7 +238,7 @@ fn fits(name: &str, kept: &KeptWorkload, shard_count: u32) -> bool {
 #[cfg(test)]
 mod tests {
     use shardloom_protocol::kept::LeftName;
-    use shardloom_protocol::workload::{WorkloadLimits, WorkloadSpec};
+    use shardloom_protocol::workload::WorkloadSpec;
     use shardloom_sharding::ids::Term;
 
     use super::*;
@@ -299,17 +299,7 @@ mod tests {
     }
 
     fn spec(component: u8, shard_function: Option<Digest>) -> WorkloadSpec {
-        WorkloadSpec {
-            component: Digest([component; 32]),
-            shard_function,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        }
+        WorkloadSpec { shard_function, ..WorkloadSpec::of(Digest([component; 32])) }
     }
 
     /// With a workload of three versions, the last a canary, and one that was undeployed.

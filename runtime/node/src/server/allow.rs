@@ -122,15 +122,13 @@ impl Guarded for Run {
             (Way::Client | Way::Preflight | Way::Left, Part::ForHost) => Guard::Host,
             (Way::Client | Way::Preflight | Way::Left, Part::Unclear) => Guard::Unclear,
             (Way::Preflight, Part::ForClients) => Guard::Open,
-            (Way::Client, Part::ForClients) | (Way::Sender, _) => {
-                match &self.version.spec.admission.callers {
-                    Callers::Open => Guard::Open,
-                    Callers::Token => Guard::Token(&self.version.name),
-                    Callers::Jwt { issuer, audience } => {
-                        Guard::Issuer(issuer, audience.as_deref().unwrap_or(&self.version.name))
-                    }
+            (Way::Client, Part::ForClients) | (Way::Sender, _) => match &self.version.spec.callers {
+                Callers::Open => Guard::Open,
+                Callers::Token => Guard::Token(&self.version.name),
+                Callers::Jwt { issuer, audience } => {
+                    Guard::Issuer(issuer, audience.as_deref().unwrap_or(&self.version.name))
                 }
-            }
+            },
         }
     }
 }

@@ -288,21 +288,21 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
         }
         _ => {}
     }
-    if let (None, Some(host)) = (&spec.http, spec.admission.hosts.first()) {
+    if let (None, Some(host)) = (&spec.http, spec.hosts.first()) {
         return bad(format!(
             "{name} is a {world}: a host of its own ({host}) is for components of wasi:http"
         ));
     }
     let view = server.fabric.view();
     let taken = |host: &&HostName| view.hosts.get(host.as_str()).is_some_and(|other| other != name);
-    if let Some(host) = spec.admission.hosts.iter().find(taken) {
+    if let Some(host) = spec.hosts.iter().find(taken) {
         let other = &view.hosts[host.as_str()];
         return Err(Problem::new(
             Code::Refused,
             format!("{host} is the host of {other}: deploy that without it first"),
         ));
     }
-    let own = spec.admission.hosts.iter().find_map(|host| Some((host, view.member_at(host.as_str())?)));
+    let own = spec.hosts.iter().find_map(|host| Some((host, view.member_at(host.as_str())?)));
     if let Some((host, node)) = own {
         return Err(Problem::new(
             Code::Refused,
@@ -312,7 +312,7 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
             ),
         ));
     }
-    if let Some(host) = spec.admission.hosts.iter().find(|host| server.admin.has_name(host.as_str())) {
+    if let Some(host) = spec.hosts.iter().find(|host| server.admin.has_name(host.as_str())) {
         let words = format!("{host} is where people find the page: give {name} another name");
         return Err(Problem::new(Code::Refused, words));
     }

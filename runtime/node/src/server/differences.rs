@@ -44,45 +44,18 @@ pub fn differences(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Lab
 
 /// All that is set, by name.
 fn settings((spec, labels): (&WorkloadSpec, &Labels)) -> BTreeMap<String, Setting> {
-    let WorkloadSpec {
-        component,
-        shard_function,
-        config,
-        limits,
-        http,
-        grants,
-        state_scope,
-        read_only,
-        admission,
-    } = spec;
+    let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec;
     let mut all = BTreeMap::from([("component".to_owned(), Setting::Open(component.to_string()))]);
     let mut open = |name: String, value: String| drop(all.insert(name, Setting::Open(value)));
     if let Some(function) = shard_function {
         open("shard-function".into(), function.to_string());
     }
-    if !state_scope.is_default() {
-        open("state-scope".into(), state_scope.to_string());
-    }
-    for method in read_only {
-        open(format!("read-only {method}"), "yes".into());
-    }
-    if !admission.callers.is_default() {
-        open("callers".into(), admission.callers.to_string());
-    }
-    if let Some(ms) = admission.timeout_ms {
-        open("timeout".into(), format!("{ms} ms"));
-    }
-    for host in &admission.hosts {
-        open(format!("host {host}"), "yes".into());
-    }
-    for called in &admission.host_only {
-        open(format!("host-only {called}"), "yes".into());
-    }
-    for origin in &admission.origins {
-        open(format!("origin {origin}"), "yes".into());
-    }
-    for limit in &admission.key_limits {
-        open(format!("key-limit {limit}"), "yes".into());
+    for setting in spec.settings() {
+        match setting.flag {
+            flag if setting.may_repeat => open(format!("{flag} {}", setting.value), "yes".into()),
+            flag @ "timeout" => open(flag.into(), format!("{} ms", setting.value)),
+            flag => open(flag.into(), setting.value),
+        }
     }
     if let Some(http) = http {
         open("key-from".into(), http.key_from.to_string());
@@ -114,7 +87,7 @@ fn settings((spec, labels): (&WorkloadSpec, &Labels)) -> BTreeMap<String, Settin
 #[cfg(test)]
 mod tests {
     use shardloom_protocol::digest::Digest;
-    use shardloom_protocol::workload::{HttpSpec, StateScope, WorkloadLimits};
+    use shardloom_protocol::workload::{HttpSpec, WorkloadLimits};
 
     use super::*;
 
@@ -123,17 +96,7 @@ mod tests {
     }
 
     fn spec(config: &[(&str, &str)]) -> WorkloadSpec {
-        WorkloadSpec {
-            component: Digest([1; 32]),
-            shard_function: None,
-            config: pairs(config),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        }
+        WorkloadSpec { config: pairs(config), ..WorkloadSpec::of(Digest([1; 32])) }
     }
 
     /// Each difference in a line, as `setting change before after`.

@@ -268,7 +268,7 @@ impl Workload {
     /// Who issues the tokens that it asks for, on any shard.
     pub fn issuer(&self) -> Option<&str> {
         let canary = self.canary.as_ref().map(|canary| &*canary.workload);
-        std::iter::once(self).chain(canary).find_map(|version| match &version.spec.admission.callers {
+        std::iter::once(self).chain(canary).find_map(|version| match &version.spec.callers {
             Callers::Jwt { issuer, .. } => Some(issuer.as_str()),
             Callers::Open | Callers::Token => None,
         })
@@ -313,7 +313,7 @@ impl View {
         self.workloads = state.workloads.iter().map(workload).collect();
         let hosts = |(name, workload): (&String, &Arc<Workload>)| {
             let named = |host: &HostName| (host.as_str().to_owned(), name.clone());
-            workload.spec.admission.hosts.iter().map(named).collect::<Vec<_>>()
+            workload.spec.hosts.iter().map(named).collect::<Vec<_>>()
         };
         self.hosts = self.workloads.iter().flat_map(hosts).collect();
         let labels = |name: &String| Some((name.clone(), state.later.exclusions.required_by(name)?.clone()));

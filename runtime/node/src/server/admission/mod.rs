@@ -50,7 +50,7 @@ impl Admission {
     /// It is not as that issuer makes them, or the keys of the issuer cannot be had.
     pub async fn identify(&self, workload: &Workload, bearer: Option<&[u8]>) -> Result<Identity, Problem> {
         let Some(bearer) = bearer else { return Ok(Identity::Client(Shown::Nothing)) };
-        Ok(Identity::Client(match &workload.spec.admission.callers {
+        Ok(Identity::Client(match &workload.spec.callers {
             Callers::Open | Callers::Token => Shown::Token(Digest(digest(bearer))),
             Callers::Jwt { issuer, audience } => {
                 let audience = audience.as_deref().unwrap_or(&workload.name);
@@ -90,7 +90,7 @@ fn enter(
     key: &str,
     counts: impl Fn(&&KeyLimit) -> bool,
 ) -> Result<Option<Place>, Problem> {
-    let limits = &workload.spec.admission.key_limits;
+    let limits = &workload.spec.key_limits;
     if limits.is_empty() {
         return Ok(None);
     }

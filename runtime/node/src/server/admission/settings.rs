@@ -15,7 +15,7 @@ const ORIGINS_MAX: usize = 64;
 /// # Errors
 /// What is wrong, for whoever deploys it.
 pub fn check(name: &str, spec: &WorkloadSpec) -> Result<(), String> {
-    let (host_only, origins) = (&spec.admission.host_only, &spec.admission.origins);
+    let (host_only, origins) = (&spec.host_only, &spec.origins);
     for (flag, count, max) in
         [("--host-only", host_only.len(), HOST_ONLY_MAX), ("--origin", origins.len(), ORIGINS_MAX)]
     {

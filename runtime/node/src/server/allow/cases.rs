@@ -1,11 +1,9 @@
 //! Reads the cases that people read.
 
-use std::collections::BTreeMap;
-
 use shardloom_control::Labels;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::shown::Issued;
-use shardloom_protocol::workload::{HttpSpec, StateScope, WorkloadLimits, WorkloadSpec};
+use shardloom_protocol::workload::{HttpSpec, WorkloadSpec};
 
 use super::*;
 
@@ -52,7 +50,7 @@ fn identity(who: &str) -> Identity {
 
 fn workload(callers: &str) -> Arc<Workload> {
     let mut spec = spec();
-    spec.admission.callers = callers.parse().unwrap();
+    spec.callers = callers.parse().unwrap();
     named("w", spec)
 }
 
@@ -68,22 +66,12 @@ fn reserving(name: &str) -> Arc<Workload> {
         }
         _ => panic!("{name}?"),
     };
-    spec.admission.host_only.insert(host_only.to_owned());
+    spec.host_only.insert(host_only.to_owned());
     named(name, spec)
 }
 
 fn spec() -> WorkloadSpec {
-    WorkloadSpec {
-        component: Digest([1; 32]),
-        shard_function: None,
-        config: BTreeMap::new(),
-        limits: WorkloadLimits::default(),
-        http: None,
-        grants: Vec::new(),
-        state_scope: StateScope::Shard,
-        read_only: Default::default(),
-        admission: Default::default(),
-    }
+    WorkloadSpec::of(Digest([1; 32]))
 }
 
 fn named(name: &str, spec: WorkloadSpec) -> Arc<Workload> {
@@ -108,7 +96,7 @@ fn asks(by: &AllowedAct, flags: &str) -> Result<(), Refusal> {
     match flags.split_once(' ') {
         None => {}
         Some(("--grant", grant)) => asking.grants.push(grant.parse().unwrap()),
-        Some(("--host", host)) => drop(asking.admission.hosts.insert(host.parse().unwrap())),
+        Some(("--host", host)) => drop(asking.hosts.insert(host.parse().unwrap())),
         Some(("--require-label", label)) => {
             let (key, value) = label.split_once('=').unwrap();
             labels.insert(key.into(), value.into());

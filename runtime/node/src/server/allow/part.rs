@@ -17,7 +17,7 @@ pub enum Part {
 impl Part {
     /// Which it is that is called by this method, or by this path and query.
     pub fn of(spec: &WorkloadSpec, called: &str) -> Part {
-        let host_only = &spec.admission.host_only;
+        let host_only = &spec.host_only;
         if host_only.is_empty() {
             return Part::ForClients;
         }

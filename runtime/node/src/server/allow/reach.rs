@@ -100,7 +100,7 @@ fn beyond(limits: &TokenLimits, (spec, labels): Deployed<'_>) -> BTreeSet<String
         Grant::Http { .. } => false,
     });
     let grants = others.map(|grant| format!("--grant {grant}"));
-    let hosts = spec.admission.hosts.iter().map(|host| format!("--host {host}"));
+    let hosts = spec.hosts.iter().map(|host| format!("--host {host}"));
     let labels = labels.iter().map(|(key, value)| format!("--require-label {key}={value}"));
     grants.chain(hosts).chain(labels).collect()
 }

@@ -158,24 +158,14 @@ mod tests {
     use bytes::Bytes;
 
     use shardloom_protocol::digest::Digest;
-    use shardloom_protocol::workload::{StateScope, WorkloadLimits, WorkloadSpec};
+    use shardloom_protocol::workload::WorkloadSpec;
     use shardloom_sharding::ids::Epoch;
 
     use super::*;
     use crate::server::problem::Problem;
 
     fn workload(version: u64, activation: u64) -> Workload {
-        let spec = WorkloadSpec {
-            component: Digest([1; 32]),
-            shard_function: None,
-            config: BTreeMap::new(),
-            limits: WorkloadLimits::default(),
-            http: None,
-            grants: Vec::new(),
-            state_scope: StateScope::Shard,
-            read_only: Default::default(),
-            admission: Default::default(),
-        };
+        let spec = WorkloadSpec::of(Digest([1; 32]));
         let (name, kept) = ("w".to_owned(), Vec::new());
         Workload {
             name,

@@ -372,7 +372,7 @@ pub(super) fn timeout(
         if let Some(told) = grpc::timeout(headers).filter(|_| workload.spec.http.is_some()) {
             return Ok(told.min(call_max));
         }
-        let own = workload.spec.admission.timeout_ms.map(|ms| u64::from(ms).min(server.timings.call_max_ms));
+        let own = workload.spec.timeout_ms.map(|ms| u64::from(ms).min(server.timings.call_max_ms));
         return Ok(Duration::from_millis(own.unwrap_or(server.timings.call_default_ms)));
     };
     let wanted = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).filter(|ms| *ms > 0);

@@ -81,7 +81,7 @@ impl Refusals {
 fn reader(workload: Option<&Workload>, by_nodes: &[String], origin: &HeaderValue) -> Option<HeaderValue> {
     let text = origin.to_str().ok()?;
     let canary = workload.and_then(|workload| workload.canary.as_ref()).map(|canary| &*canary.workload);
-    let by_deploy = workload.into_iter().chain(canary).flat_map(|version| &version.spec.admission.origins);
+    let by_deploy = workload.into_iter().chain(canary).flat_map(|version| &version.spec.origins);
     let is_named = |wanted| {
         by_nodes.iter().any(|named| named == wanted)
             || by_deploy.clone().any(|named| named.as_str() == wanted)

@@ -97,7 +97,7 @@ fn is_trusted(server: &NodeServer, workload: &str, request: &Request, origin: &s
     let (proxies, by_nodes) =
         server.http.get().map(|http| (&http.trusted_proxies[..], &http.origins[..])).unwrap_or_default();
     let view = server.fabric.view();
-    let by_deploy = view.workloads.get(workload).into_iter().flat_map(|found| &found.spec.admission.origins);
+    let by_deploy = view.workloads.get(workload).into_iter().flat_map(|found| &found.spec.origins);
     let mut named = by_nodes.iter().map(String::as_str).chain(by_deploy.map(|named| named.as_str()));
     let host = Came::of(request, proxies).host;
     let host = host.as_deref().or(authority_of(request));

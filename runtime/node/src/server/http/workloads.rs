@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use shardloom_api::manifest::Manifest;
 use shardloom_api::moment::{CountedSince, Deployed, Since};
 use shardloom_api::objects::{Erase, Erased, ListQuery, Mend, Mended, Objects, Rows, RowsQuery};
 use shardloom_api::workloads::{
-    Canary, Deploy, Manifest, RollBackQuery, Spec, State, UndeployQuery, Undeployed, Version, VersionChange,
-    VersionState, Workload, WorkloadDetails,
+    Canary, Deploy, RollBackQuery, State, UndeployQuery, Undeployed, Version, VersionChange, VersionState,
+    Workload, WorkloadDetails,
 };
 use shardloom_control::{TokenRole, WorkloadVersion};
-use shardloom_protocol::admission::Admission;
 use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::workload::WorkloadSpec;
 
@@ -78,38 +78,12 @@ fn row(server: &NodeServer, view: &View, workload: &view::Workload, role: TokenR
 }
 
 /// What a version consists of, as the holder of a token may see it.
-fn seen_by(role: TokenRole, spec: &WorkloadSpec) -> Spec {
-    let WorkloadSpec {
-        component,
-        shard_function,
-        config,
-        limits,
-        http,
-        grants,
-        state_scope,
-        read_only,
-        admission,
-    } = spec;
-    let mut config = config.clone();
+fn seen_by(role: TokenRole, spec: &WorkloadSpec) -> WorkloadSpec {
+    let mut spec = spec.clone();
     if role < TokenRole::Deployer {
-        config.values_mut().for_each(|value| HIDDEN.clone_into(value));
+        spec.config.values_mut().for_each(|value| HIDDEN.clone_into(value));
     }
-    Spec {
-        component: component.to_string(),
-        shard_function: shard_function.map(|function| function.to_string()),
-        config,
-        limits: *limits,
-        http: http.clone(),
-        grants: grants.clone(),
-        state_scope: *state_scope,
-        read_only: read_only.clone(),
-        callers: admission.callers.clone(),
-        key_limits: admission.key_limits.clone(),
-        timeout_ms: admission.timeout_ms,
-        hosts: admission.hosts.clone(),
-        host_only: admission.host_only.clone(),
-        origins: admission.origins.clone(),
-    }
+    spec
 }
 
 /// A version that is kept, and how it fares where it runs.
@@ -146,37 +120,8 @@ fn version_row(
 
 /// `PUT /v1/workloads/{name}`
 pub async fn deploy(server: Arc<NodeServer>, asked: Asked<(), Manifest>) -> Result<Deploy, Problem> {
-    let (name, manifest) = (asked.parameter, asked.body);
-    let Manifest {
-        component,
-        shard_function,
-        config,
-        limits,
-        http,
-        grants,
-        state_scope,
-        read_only,
-        callers,
-        key_limits,
-        timeout_ms,
-        hosts,
-        host_only,
-        origins,
-        canary,
-        require_labels,
-    } = manifest;
-    let admission = Box::new(Admission { callers, key_limits, timeout_ms, hosts, host_only, origins });
-    let spec = WorkloadSpec {
-        component,
-        shard_function,
-        config,
-        limits,
-        http,
-        grants,
-        state_scope,
-        read_only,
-        admission,
-    };
+    let (name, Manifest { spec, canary, require_labels }) = (asked.parameter, asked.body);
+    let component = spec.component;
     let reach = canary.map_or(Reach::All, Reach::Canary);
     let deployed = deploy::deploy(&server, &asked.by, &name, spec, reach, require_labels.clone()).await?;
     Ok(Deploy {
