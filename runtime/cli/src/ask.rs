@@ -7,9 +7,9 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use shardloom_api::objects::{ASK, AskLine, AskQuery};
 
-use super::Global;
 use super::call::body_of;
 use super::client::{Outgoing, SLOW};
+use super::global::Global;
 
 /// How long nothing may come: objects with empty answers have no lines.
 const SILENCE_MAX: Duration = SLOW;

@@ -3,8 +3,8 @@
 use clap::Args;
 use shardloom_api::audit::{AUDIT, AuditQuery};
 
-use super::Global;
 use super::client::QUICK;
+use super::global::Global;
 use super::table::{Align, Table};
 
 /// Show who changed what in the cluster: operators by the names of their tokens, and nodes.

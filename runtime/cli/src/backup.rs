@@ -19,9 +19,10 @@ use shardloom_protocol::kept::KeptName;
 use super::backup_dir::BackupDir;
 use super::client::{Client, ClientError, QUICK, SLOW};
 use super::contents;
+use super::global::Global;
 use super::manifest::{FileEntry, Manifest, ShardEntry, WorkloadEntry};
 use super::shard_work::{PART_SILENCE_MAX, each_shard, tried};
-use super::{Global, bars, progress};
+use super::{bars, progress};
 
 /// How often all shards are saved at most, where somebody deletes state each time.
 const ROUNDS_MAX: usize = 5;

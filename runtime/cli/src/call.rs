@@ -11,8 +11,8 @@ use shardloom_api::calls::{CALL, TIMEOUT_HEADER};
 use shardloom_api::endpoint::segment;
 use ureq::http::Method;
 
-use super::Global;
 use super::client::{Outgoing, Reply};
+use super::global::Global;
 use super::waiting::Wait;
 
 /// The deadline of a call that was given none, and of the wait for it.

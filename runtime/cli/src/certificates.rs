@@ -10,8 +10,9 @@ use shardloom_api::certificates::{
 };
 
 use super::client::{Answer, Client};
+use super::global::Global;
+use super::progress;
 use super::table::{Align, Table};
-use super::{Global, progress};
 
 /// How often a wait looks again.
 const POLL: Duration = Duration::from_millis(300);

@@ -1,17 +1,13 @@
 //! `shardloom completion`: what a shell completes, and the manual, both from the definition of the command
 //! line itself.
 
-use std::ffi::OsStr;
-use std::sync::Arc;
-
-use clap::builder::TypedValueParser;
 use clap::{Args, ValueEnum};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 use serde_json::json;
 
-use super::Global;
+use super::global::Global;
 
 /// Print what a shell needs to complete commands and flags, or the manual.
 #[derive(Args)]
@@ -43,30 +39,6 @@ impl Completion {
             Format::Man => manual(definition)?,
         };
         global.output().print(&json!({ "text": text }), || text.clone())
-    }
-}
-
-/// The whole command line, with the commands that other crates add.
-///
-/// Only the parser has it: it hands it to whatever reads a flag's value. So this is the default of a hidden
-/// flag.
-#[derive(Clone)]
-pub(super) struct Definition(Arc<clap::Command>);
-
-/// Reads any value as the definition of the command line that it stands in.
-#[derive(Clone)]
-pub(super) struct ReadDefinition;
-
-impl TypedValueParser for ReadDefinition {
-    type Value = Definition;
-
-    fn parse_ref(
-        &self,
-        command: &clap::Command,
-        _: Option<&clap::Arg>,
-        _: &OsStr,
-    ) -> Result<Definition, clap::Error> {
-        Ok(Definition(Arc::new(command.clone())))
     }
 }
 

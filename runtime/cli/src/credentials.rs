@@ -4,10 +4,11 @@
 //! cluster writes to it, so does `shardloom login`; the command line reads it.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
 use shardloom_api::text::{look_alike, saved};
 
@@ -231,6 +232,21 @@ impl Credentials {
     fn failed(&self, source: io::Error) -> CredentialsError {
         CredentialsError::File { path: self.path.clone(), source }
     }
+}
+
+/// The longest token that is read: longer is a wrong file.
+pub(super) const TOKEN_BYTES_MAX: u64 = 16 << 10;
+
+/// The token in a file, however that was saved.
+pub(super) fn token_in(path: &Path) -> anyhow::Result<String> {
+    let shown = || path.display().to_string();
+    let (file, mut token) = (std::fs::File::open(path).with_context(shown)?, Vec::new());
+    file.take(TOKEN_BYTES_MAX).read_to_end(&mut token).with_context(shown)?;
+    let token = bare_token(&saved(&token).with_context(shown)?);
+    if token.is_empty() {
+        bail!("{} has no token in it", path.display());
+    }
+    Ok(token)
 }
 
 /// A token or secret as it was saved or typed: without what editors, shells and web pages put around it.

@@ -14,8 +14,9 @@ use shardloom_sharding::canary::Share;
 use super::build::up_to_date;
 use super::client::{Answer, Client, ClientError, Outgoing, SLOW};
 use super::deploy_options::DeployOptions;
+use super::global::Global;
 use super::project::Project;
-use super::{Global, differences, progress};
+use super::{differences, progress};
 
 /// The largest file that is sent at all; nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;

@@ -3,7 +3,7 @@
 use clap::Args;
 use shardloom_api::nodes::{ADDRESSES, Address};
 
-use super::Global;
+use super::global::Global;
 use super::table::{Align, Table};
 
 /// List the addresses that nodes offer, by name.

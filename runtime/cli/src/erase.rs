@@ -3,8 +3,8 @@
 use clap::Args;
 use shardloom_api::objects::{self, ERASE};
 
-use super::Global;
 use super::client::SLOW;
+use super::global::Global;
 use super::question::{self, Reader};
 
 /// Erase all that one key of a workload keeps: its values, its timers, the messages for it, and its kept replies.

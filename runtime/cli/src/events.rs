@@ -13,9 +13,10 @@ use shardloom_api::text::in_one_line;
 use shardloom_control::Event;
 
 use super::client::{Client, ClientError, Patience, QUICK};
+use super::global::Global;
 use super::logs::nodes;
+use super::output;
 use super::screen::{Tone, painted};
-use super::{Global, output};
 
 /// The pause before the nodes are asked again when none of them answers.
 const RETRY: Duration = Duration::from_secs(1);

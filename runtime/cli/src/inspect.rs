@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use shardloom_host::{Inspection, Standing, inspect};
 
-use super::Global;
+use super::global::Global;
 use super::table::{Align, Table};
 
 /// Show what a component is, what it imports and exports, and what it needs to be deployed.

@@ -32,6 +32,7 @@ mod differences;
 mod endpoints;
 mod erase;
 mod events;
+mod global;
 mod holdup;
 mod inspect;
 mod lifetime;
@@ -87,118 +88,9 @@ mod without_node;
 mod workloads;
 mod world;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use clap::Subcommand;
 
-use clap::{Args, Subcommand};
-
-use client::{Client, ClientError};
-use credentials::bare_token;
-use output::Output;
-use plain_http::PlainHttp;
-
-/// Where a node listens that was started without flags.
-const SERVER_DEFAULT: &str = "http://127.0.0.1:7080";
-/// The same as an address.
-const ADDRESS_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7080);
-
-/// What every command understands.
-#[derive(Args)]
-pub struct Global {
-    /// One or several nodes; the next is tried when one refuses.
-    #[arg(long, global = true, env = "SHARDLOOM_SERVER", value_delimiter = ',', value_name = "URL",
-          default_value = SERVER_DEFAULT, help_heading = "Talking to a cluster")]
-    server: Vec<String>,
-    /// Trust the certificates in this PEM file, and no others, for https servers.
-    #[arg(
-        long,
-        global = true,
-        env = "SHARDLOOM_CA_CERT",
-        value_name = "FILE",
-        help_heading = "Talking to a cluster"
-    )]
-    ca_cert: Option<PathBuf>,
-    /// Send the token over plain HTTP to other machines without a warning: the net between is to be trusted.
-    #[arg(
-        long,
-        global = true,
-        env = "SHARDLOOM_PLAIN_HTTP",
-        value_parser = clap::builder::FalseyValueParser::new(),
-        help_heading = "Talking to a cluster"
-    )]
-    plain_http: bool,
-    /// Print JSON instead of text.
-    #[arg(long, global = true, help_heading = "Talking to a cluster")]
-    json: bool,
-    /// The command line itself; whatever is given here is passed over.
-    #[arg(long, hide = true, default_value = "", value_parser = completion::ReadDefinition)]
-    definition: completion::Definition,
-}
-
-impl Global {
-    /// A client of the cluster that is meant.
-    ///
-    /// The admin token comes from the environment, never from a flag: arguments are visible to everybody.
-    ///
-    /// # Errors
-    /// Credentials or certificates cannot be read.
-    pub fn client(&self) -> Result<Client, ClientError> {
-        Ok(self.client_of_named()?.through_any())
-    }
-
-    /// A client of the servers that were named, and of no other node of their cluster.
-    ///
-    /// # Errors
-    /// Credentials or certificates cannot be read.
-    pub fn client_of_named(&self) -> Result<Client, ClientError> {
-        let token = std::env::var("SHARDLOOM_ADMIN_TOKEN").ok().filter(|token| !token.is_empty());
-        self.client_by(token.as_deref().map(bare_token))
-    }
-
-    /// A client with this token; without one, with that of the user's credentials.
-    fn client_by(&self, token: Option<String>) -> Result<Client, ClientError> {
-        let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::Told };
-        Ok(self.client_at(ADDRESS_DEFAULT, token)?.plain_http(plain_http))
-    }
-
-    /// A client of the servers that were named; where none were, of the node at this address of this machine.
-    fn client_at(&self, own: SocketAddr, token: Option<String>) -> Result<Client, ClientError> {
-        match self.server == [SERVER_DEFAULT] {
-            true => Client::of_own(own, token, self.ca_cert.as_deref()),
-            false => Client::open(&self.server, token, self.ca_cert.as_deref()),
-        }
-    }
-
-    /// The same for what everybody may ask.
-    ///
-    /// # Errors
-    /// Credentials or certificates cannot be read.
-    pub fn client_of_own(&self, own: SocketAddr) -> Result<Client, ClientError> {
-        self.client_at(own, None)
-    }
-
-    /// A client for calls: with the token in this file, or with that of [`Global::client`].
-    ///
-    /// # Errors
-    /// Token, credentials or certificates cannot be read.
-    fn client_of_caller(&self, token_file: Option<&Path>) -> anyhow::Result<Client> {
-        let Some(path) = token_file else { return Ok(self.client()?) };
-        Ok(self.client_by(Some(login::token_in(path)?))?.through_any())
-    }
-
-    /// A client of one node, without a token: for what everybody may ask.
-    ///
-    /// # Errors
-    /// Certificates cannot be read.
-    pub fn client_of(&self, server: &str) -> Result<Client, ClientError> {
-        Client::open(&[server.to_owned()], None, self.ca_cert.as_deref())
-    }
-
-    /// Where results go.
-    pub fn output(&self) -> Output {
-        Output::new(self.json)
-    }
-}
+pub use global::Global;
 
 /// A command of a cluster's users and operators.
 #[derive(Subcommand)]

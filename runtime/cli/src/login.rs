@@ -1,19 +1,17 @@
 //! `shardloom login`: keeps the admin token of a cluster for this user.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
 use shardloom_api::status::STATUS;
 use shardloom_api::text::saved;
 
+use super::global::Global;
+use super::status;
 use super::waiting::Wait;
-use super::{Global, status};
-use crate::credentials::{Credentials, bare_token};
-
-/// The longest token that is read: longer is a wrong file.
-const TOKEN_BYTES_MAX: u64 = 16 << 10;
+use crate::credentials::{Credentials, TOKEN_BYTES_MAX, bare_token, token_in};
 
 /// Keep a cluster's admin token, so that commands on this machine just work.
 #[derive(Args)]
@@ -65,16 +63,4 @@ impl Login {
         }
         Ok(token)
     }
-}
-
-/// The token in a file, however that was saved.
-pub(super) fn token_in(path: &Path) -> anyhow::Result<String> {
-    let shown = || path.display().to_string();
-    let (file, mut token) = (std::fs::File::open(path).with_context(shown)?, Vec::new());
-    file.take(TOKEN_BYTES_MAX).read_to_end(&mut token).with_context(shown)?;
-    let token = bare_token(&saved(&token).with_context(shown)?);
-    if token.is_empty() {
-        bail!("{} has no token in it", path.display());
-    }
-    Ok(token)
 }

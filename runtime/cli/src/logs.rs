@@ -14,8 +14,9 @@ use shardloom_api::nodes::ADDRESSES;
 use shardloom_api::text::in_one_line;
 
 use super::client::{Client, ClientError, Patience, QUICK};
+use super::global::Global;
 use super::screen::{Tone, painted};
-use super::{Global, output, which_node};
+use super::{output, which_node};
 
 /// Lines on their way from the nodes to the terminal.
 const LINES_MAX: usize = 1_024;

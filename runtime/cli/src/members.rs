@@ -11,8 +11,9 @@ use shardloom_api::nodes::{self, Changed, Node, NodeRole, Quarantine, Removal};
 use shardloom_api::status::{STATUS, Status};
 
 use super::client::{Answer, Client, ClientError, SLOW};
+use super::global::Global;
 use super::question::{self, Reader};
-use super::{Global, output, progress, which_node, without_node};
+use super::{output, progress, which_node, without_node};
 
 /// How often a wait looks again.
 const POLL: Duration = Duration::from_millis(300);

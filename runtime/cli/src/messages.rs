@@ -7,8 +7,8 @@ use shardloom_api::messages::{
     Act, CHANGE, CHANGE_MANY, CHANGES_MAX, Change, LIST, ListQuery, ManyMessages, Message,
 };
 
-use super::Global;
 use super::client::{Client, SLOW};
+use super::global::Global;
 use super::question::{self, Reader};
 use super::table::{Align, Table};
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use shardloom_api::nodes::{Build, NODES, Node};
 
-use super::Global;
+use super::global::Global;
 use super::screen::Tone;
 use super::table::{Align, Table};
 

@@ -4,8 +4,8 @@ use clap::Args;
 use shardloom_api::objects::{LIST, ListQuery};
 use shardloom_api::text::in_one_line;
 
-use super::Global;
 use super::client::SLOW;
+use super::global::Global;
 
 /// List the keys of a workload whose calls each see a state of their own, as far as they keep something.
 #[derive(Args)]

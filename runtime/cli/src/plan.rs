@@ -7,8 +7,9 @@ use indicatif::HumanBytes;
 
 use super::client::{Client, SLOW};
 use super::deploy::upload;
+use super::global::Global;
 use super::table::{Align, Table};
-use super::{Global, which_node};
+use super::which_node;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::plan::{Levelling, NodeOutlook, PLAN, Plan as Planned, PlanQuery, PlannedMove};
 use shardloom_api::weigher::BuiltInWeigher;

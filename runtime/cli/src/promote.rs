@@ -3,8 +3,8 @@
 use clap::Args;
 use shardloom_api::workloads::{PROMOTE, VersionChange};
 
-use super::Global;
 use super::client::SLOW;
+use super::global::Global;
 
 /// Put the canary of a workload on all shards.
 #[derive(Args)]

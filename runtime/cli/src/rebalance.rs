@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use shardloom_api::plan::{Order, REBALANCE};
 use shardloom_api::settings::{self, Value};
 
-use super::Global;
 use super::client::QUICK;
+use super::global::Global;
 
 /// Level the load now, by a plan that was shown or a fresh one; or pause and resume levelling.
 #[derive(Args)]

@@ -10,8 +10,9 @@ use shardloom_api::repair::{DAMAGED, Damage, Place, REPAIR, Repair, Survivor};
 use shardloom_api::shards::{SHARDS, ShardQuery, ShardState};
 
 use super::client::{Answer, Client, QUICK, SLOW};
+use super::global::Global;
+use super::progress;
 use super::table::{Align, Table};
-use super::{Global, progress};
 
 /// How long repaired shards are waited for.
 const SERVED_MAX: Duration = Duration::from_secs(60);

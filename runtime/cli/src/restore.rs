@@ -17,11 +17,12 @@ use shardloom_protocol::workload::StateScope;
 
 use super::client::{Client, ClientError, SLOW};
 use super::contents::Contents;
+use super::global::Global;
 use super::question::{self, Reader};
 use super::restore_rest::{Rest, restore_rest};
 use super::restore_steps::{Checked, end, send_rows};
 use super::shard_work::{each_shard, tried};
-use super::{Global, progress, restore_object, restore_partial};
+use super::{progress, restore_object, restore_partial};
 
 /// Restore a backup into a cluster that keeps nothing; or one workload or object of it, while all else goes on.
 #[derive(Args)]

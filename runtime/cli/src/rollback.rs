@@ -5,8 +5,9 @@ use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, SHOW, VersionChange, Wo
 use shardloom_protocol::admission::Callers;
 
 use super::client::{QUICK, SLOW};
+use super::global::Global;
 use super::question::{self, Reader};
-use super::{Global, differences, output};
+use super::{differences, output};
 
 /// End the canary of a workload; where there is none, make an earlier version current again, on all nodes at once.
 #[derive(Args)]

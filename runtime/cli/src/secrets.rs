@@ -9,8 +9,8 @@ use clap::{Args, Subcommand};
 use shardloom_api::secrets::{CHANGE, Change, LIST, Secret};
 use shardloom_api::text::saved;
 
-use super::Global;
 use super::client::SLOW;
+use super::global::Global;
 use super::table::{Align, Table};
 use super::waiting::Wait;
 

@@ -9,9 +9,9 @@ use shardloom_api::endpoint::segment;
 use shardloom_api::messages::SEND;
 use ureq::http::Method;
 
-use super::Global;
 use super::call::body_of;
 use super::client::{Outgoing, Reply, SLOW};
+use super::global::Global;
 
 /// How long a node is asked to wait for a message each time: less than any proxy between allows.
 const WAIT_MS: u64 = 10_000;

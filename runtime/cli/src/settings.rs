@@ -6,8 +6,8 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use shardloom_api::settings::{self, Setting, Value};
 
-use super::Global;
 use super::client::QUICK;
+use super::global::Global;
 use super::question::{self, Reader};
 use super::table::{Align, Table};
 

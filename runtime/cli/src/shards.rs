@@ -5,8 +5,8 @@ use clap::{Args, ValueEnum};
 use shardloom_api::nodes::NODES;
 use shardloom_api::shards::{SHARDS, Shard, ShardQuery, ShardState};
 
-use super::Global;
 use super::client::{Answer, Client, QUICK};
+use super::global::Global;
 use super::table::{Align, Table};
 use super::which_node;
 

@@ -3,8 +3,8 @@
 use clap::{ArgGroup, Args};
 use shardloom_api::objects::{MEND, Mend, ROWS, RowChange, RowsQuery};
 
-use super::Global;
 use super::client::SLOW;
+use super::global::Global;
 use super::table::{Align, Table};
 
 /// Values are cut to so many characters in the table.

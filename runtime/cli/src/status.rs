@@ -12,8 +12,9 @@ use shardloom_api::status::{Canary, Formats, Health, STATUS, Status as ClusterSt
 use super::again::{Seen, again};
 use super::client::{Answer, Client};
 use super::client_error::ClientError;
+use super::global::Global;
 use super::screen::Tone;
-use super::{Global, certificates, moves, nodes, progress};
+use super::{certificates, moves, nodes, progress};
 use crate::credentials::Credentials;
 use shardloom_api::calendar::span;
 use shardloom_api::text::in_one_line;

@@ -3,7 +3,7 @@
 use clap::Args;
 use shardloom_api::nodes::STEP_DOWN;
 
-use super::Global;
+use super::global::Global;
 
 /// Make the leader give up its lead, and wait for the next one.
 #[derive(Args)]

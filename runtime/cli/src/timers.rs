@@ -6,8 +6,8 @@ use serde_json::json;
 use shardloom_api::timers::{Act, CHANGE, Change, LIST, ListQuery, PAUSE, RESUME, Timer};
 use shardloom_api::{Code, calendar};
 
-use super::Global;
 use super::client::{Client, ClientError, SLOW};
+use super::global::Global;
 use super::question::{self, Reader};
 use super::table::{Align, Table};
 

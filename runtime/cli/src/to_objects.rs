@@ -24,12 +24,13 @@ use shardloom_sharding::key::shard_of_str;
 
 use super::backup_dir::BackupDir;
 use super::client::{Client, SLOW};
+use super::global::Global;
 use super::question::{self, Reader};
 use super::restore_steps::{Checked, Take};
 use super::row_pattern::RowPattern;
 use super::shard_work::each_shard;
 use super::to_objects_plan::Plan;
-use super::{Global, backup, contents, output, restore_partial};
+use super::{backup, contents, output, restore_partial};
 
 /// The level of formats that it takes.
 const LEVEL: u32 = 9;

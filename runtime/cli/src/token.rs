@@ -7,8 +7,8 @@ use serde_json::json;
 use shardloom_api::access::{self, AccessToken, Bounds, NewAccessToken, NewJoinToken};
 use shardloom_control::{TokenRole, Workloads};
 
-use super::Global;
 use super::client::QUICK;
+use super::global::Global;
 use super::lifetime::Lifetime;
 use super::output::say;
 use super::table::{Align, Table};

@@ -6,8 +6,8 @@ use shardloom_api::Code;
 use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
 use shardloom_api::{messages, timers};
 
-use super::Global;
 use super::client::{Client, ClientError, QUICK, SLOW};
+use super::global::Global;
 use super::question::{self, Reader};
 
 /// Messages and timers that are counted before they are deleted: one page of each list.

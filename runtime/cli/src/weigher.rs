@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Global;
 use super::client::{Client, SLOW};
 use super::deploy::upload;
+use super::global::Global;
 use super::table::{Align, Table};
 use shardloom_api::components::UploadQuery;
 use shardloom_api::weigher::{self, BuiltInWeigher, Run, RunQuery, Weights};

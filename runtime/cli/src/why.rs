@@ -3,7 +3,7 @@
 use clap::Args;
 use shardloom_api::why::{Reason, WHY, Why as Reasons};
 
-use super::Global;
+use super::global::Global;
 use super::table::{Align, Table};
 
 /// Show why a shard is where it is: owner, replicas with zones, weight, what is under way, its last changes and their reasons; and if it is not served, why.

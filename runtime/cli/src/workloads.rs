@@ -7,7 +7,7 @@ use shardloom_api::workloads::{LIST, SHOW, Workload, WorkloadDetails};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, Setting, WorkloadSpec};
 
-use super::Global;
+use super::global::Global;
 use super::table::{Align, Table};
 use super::timeout::Timeout;
 

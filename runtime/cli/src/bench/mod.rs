@@ -28,7 +28,8 @@ use shardloom_transport::outside::Trust;
 use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
-use super::{Global, output};
+use super::global::Global;
+use super::output;
 use crate::descriptors;
 use draw::Draw;
 use known::{Kind, Known};

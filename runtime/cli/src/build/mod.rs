@@ -18,8 +18,9 @@ use serde_json::json;
 use shardloom_host::{Inspection, inspect};
 
 use self::made::{Begun, Made};
+use super::global::Global;
+use super::output;
 use super::project::{Language, Project};
-use super::{Global, output};
 
 /// Where a project has the interfaces.
 const WIT: &str = "wit";

@@ -15,8 +15,8 @@ use shardloom_protocol::workload::StateScope;
 
 use self::embedded::WIT;
 use self::files::{File, files};
-use super::Global;
 use super::deploy_options::DeployOptions;
+use super::global::Global;
 use super::project::{Language, PROJECT_FILE, Project, check_name};
 
 /// Make a directory with a workload that works, to begin with.
