@@ -22,7 +22,6 @@ use crate::raft::{Acknowledged, Answerer, HeartbeatLedger, Raft};
 use crate::shards::shell::Incoming;
 use crate::shards::state::Arrivals;
 use crate::voting::step_down::StepDown;
-use shardloom_control::level::{LEVEL, Level};
 
 /// Answers what one node's server asks another's.
 pub trait PeerServer: Send + Sync + 'static {
@@ -136,8 +135,7 @@ impl Services {
             }
             (Kind::Raft, Some(_)) if class != Class::Join => self.answerer.answer(&body).await,
             (Kind::Write, Some(_)) => self.writer.answer(&body).await,
-            // A build of level 1 does not know the question.
-            (Kind::Build, Some(_)) if LEVEL > Level(1) => builds::answer(&body),
+            (Kind::Build, Some(_)) => builds::answer(&body),
             (Kind::LastHeard, Some(_)) => earlier_leaders::answer(&self.ledger, &body),
             (Kind::Acknowledged, Some(from)) => self.acknowledged.answer(from, &body),
             (Kind::StepDown, Some(from)) => self.step_down.answer(from, &body).await,

@@ -295,7 +295,6 @@ async fn assemble(
     };
     serving.size(shard_count);
     let gossip = start_gossip(options, cluster, node, recovery.boot, &identity, &group.applied).await?;
-    group.builds.listen(gossip.listener());
     let mut tasks = JoinSet::new();
     let seals = Arc::new(Seals::read(&wal, shard_count)?);
     let snapshots = SnapshotSender {

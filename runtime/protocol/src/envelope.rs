@@ -51,7 +51,7 @@ pub enum Kind {
     Snapshot = 13,
     /// What became of it.
     SnapshotReply = 14,
-    /// A member is asked for its build. Builds of level 1 do not know it, and answer nothing.
+    /// A member is asked for its build.
     Build = 15,
     /// What it says.
     BuildReply = 16,

@@ -1,30 +1,22 @@
 //! Which builds the members run, and which levels of formats these read: asked for, since what somebody else says of a node proves nothing.
-//!
-//! Builds of level 1 do not know the question: they answer nothing, and log that they could not read it. So each boot of such a node is asked once,
-//! once more when its boot becomes known, and then seldom.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::envelope::{self, EnvelopeError, Kind};
-use shardloom_sharding::ids::{Boot, NodeId};
-use tokio::time::Instant;
+use shardloom_sharding::ids::NodeId;
 
-use crate::boots::Boots;
 use crate::formats::highest;
-use crate::gossip::Listener;
 use crate::nodes::peers::Peers;
 use crate::raft::Applied;
 use shardloom_control::level::{LEVEL_MIN, Level};
 
 /// How long a member may take to answer: it has to look nothing up.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
-/// How long a boot of a node that did not know the question is not asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(5 * 60);
 
 /// What a node says of its build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,8 +41,6 @@ impl Build {
 pub enum MemberBuild {
     /// What it says.
     Told(Build),
-    /// It does not know the question: it is of level 1.
-    First,
     /// It does not answer.
     Silent,
 }
@@ -60,7 +50,6 @@ impl MemberBuild {
     pub fn reads(&self, level: Level) -> bool {
         match self {
             MemberBuild::Told(build) => (build.lowest..=build.highest).contains(&level),
-            MemberBuild::First => level == Level(1),
             MemberBuild::Silent => false,
         }
     }
@@ -72,7 +61,6 @@ pub fn held_back_by(builds: &BTreeMap<NodeId, MemberBuild>, level: Level) -> Vec
         MemberBuild::Told(build) => {
             format!("node {node} runs a build that reads up to {} ({})", build.highest, build.version)
         }
-        MemberBuild::First => format!("node {node} runs a build of level 1"),
         MemberBuild::Silent => format!("node {node} does not answer"),
     });
     holding.collect()
@@ -82,23 +70,12 @@ pub fn held_back_by(builds: &BTreeMap<NodeId, MemberBuild>, level: Level) -> Vec
 pub struct Builds {
     peers: Arc<Peers>,
     applied: Arc<Applied>,
-    /// Tells the leader that a node has started again.
-    boots: Arc<Boots>,
-    /// Tells everybody, as a hint, once there is gossip.
-    gossip: OnceLock<Listener>,
-    /// Nodes that did not know the question: their boot, as far as it was known, and when they were asked.
-    first: Mutex<BTreeMap<NodeId, (Option<Boot>, Instant)>>,
 }
 
 impl Builds {
-    /// Asks the members in `applied` over `peers`; `boots` knows who renews leases here.
-    pub fn new(peers: Arc<Peers>, applied: Arc<Applied>, boots: Arc<Boots>) -> Builds {
-        Builds { peers, applied, boots, gossip: OnceLock::new(), first: Mutex::default() }
-    }
-
-    /// From now on gossip tells who has started again. Only the first call counts.
-    pub fn listen(&self, gossip: Listener) {
-        let _ = self.gossip.set(gossip);
+    /// Asks the members in `applied` over `peers`.
+    pub fn new(peers: Arc<Peers>, applied: Arc<Applied>) -> Builds {
+        Builds { peers, applied }
     }
 
     /// Asks all members, those that are down included.
@@ -112,27 +89,16 @@ impl Builds {
 
     /// Asks these members.
     pub async fn of(&self, members: Vec<NodeId>) -> BTreeMap<NodeId, MemberBuild> {
-        let heard = self.gossip.get().map(Listener::boots).unwrap_or_default();
-        let asked = members.into_iter().map(|node| {
-            let boot = self.boots.alive(node).or(heard.get(&node).copied());
-            async move { (node, self.ask(node, boot).await) }
-        });
+        let asked = members.into_iter().map(|node| async move { (node, self.ask(node).await) });
         join_all(asked).await.into_iter().collect()
     }
 
-    async fn ask(&self, node: NodeId, boot: Option<Boot>) -> MemberBuild {
+    async fn ask(&self, node: NodeId) -> MemberBuild {
         if node == self.peers.me() {
             return MemberBuild::Told(Build::this());
         }
-        if self.is_first(node, boot) {
-            return MemberBuild::First;
-        }
         let Ok(body) = envelope::encode(Kind::Build, &()) else { return MemberBuild::Silent };
         match self.peers.request_control(node, body, ANSWER_WAIT).await {
-            Ok(answer) if answer.is_empty() => {
-                self.first().insert(node, (boot, Instant::now()));
-                MemberBuild::First
-            }
             Ok(answer) => match envelope::decode(Kind::BuildReply, &answer) {
                 Ok(build) => MemberBuild::Told(build),
                 Err(error) => {
@@ -145,23 +111,6 @@ impl Builds {
                 MemberBuild::Silent
             }
         }
-    }
-
-    /// Whether a node did not know the question, in the boot in which it still is as far as is known.
-    fn is_first(&self, node: NodeId, boot: Option<Boot>) -> bool {
-        let mut first = self.first();
-        let same = first.get(&node).is_some_and(|(of, at)| {
-            // A boot of which nothing is heard for a while is no other one.
-            (boot.is_none() || *of == boot) && at.elapsed() < ASK_AGAIN
-        });
-        if !same {
-            first.remove(&node);
-        }
-        same
-    }
-
-    fn first(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, (Option<Boot>, Instant)>> {
-        self.first.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -177,7 +126,7 @@ pub fn answer(body: &Bytes) -> Result<Bytes, EnvelopeError> {
 
 impl std::fmt::Debug for Builds {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Builds").field("first", &self.first).finish_non_exhaustive()
+        f.debug_struct("Builds").finish_non_exhaustive()
     }
 }
 
@@ -200,14 +149,10 @@ mod tests {
         let told = |highest| Build { lowest: Level(1), highest: Level(highest), version: "0.1.0".into() };
         let builds = BTreeMap::from([
             (NodeId(1), MemberBuild::Told(told(2))),
-            (NodeId(2), MemberBuild::First),
             (NodeId(3), MemberBuild::Silent),
             (NodeId(4), MemberBuild::Told(told(3))),
         ]);
-        assert_eq!(
-            held_back_by(&builds, Level(2)),
-            ["node 0000000000000002 runs a build of level 1", "node 0000000000000003 does not answer"]
-        );
+        assert_eq!(held_back_by(&builds, Level(2)), ["node 0000000000000003 does not answer"]);
         assert_eq!(
             held_back_by(&builds, Level(3))[0],
             "node 0000000000000001 runs a build that reads up to level 2 (0.1.0)"

@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(common(&[newest.clone(), newest.clone()]), Some(LEVEL));
         assert_eq!(common(&[newest, above]), Some(LEVEL));
         assert_eq!(common(&[told(1, 2), told(1, 3)]), Some(Level(2)));
-        assert_eq!(common(&[told(1, 2), MemberBuild::First]), Some(Level(1)));
+        assert_eq!(common(&[told(1, 2), told(1, 1)]), Some(Level(1)));
         assert_eq!(common(&[told(1, 2), MemberBuild::Silent]), None, "who is down is waited for");
         assert_eq!(common(&[told(1, 1), told(2, 2)]), None);
     }

@@ -96,7 +96,7 @@ pub(super) async fn start_group(
     let raft =
         raft.map_err(|error| outdated.found().map_or_else(|| raft_error(&error), ClusterError::Newer))?;
     let boots = Arc::new(Boots::new(options.timing.lease));
-    let builds = Arc::new(Builds::new(peers.clone(), applied.clone(), boots.clone()));
+    let builds = Arc::new(Builds::new(peers.clone(), applied.clone()));
     let pause = WritePause::default();
     Ok(Group {
         raft,

@@ -58,7 +58,6 @@ pub fn build_row(build: Option<&MemberBuild>) -> Option<Build> {
         Some(MemberBuild::Told(build)) => {
             Some(Build { version: Some(build.version.clone()), formats: build.highest.0 })
         }
-        Some(MemberBuild::First) => Some(Build { version: None, formats: Level(1).0 }),
         Some(MemberBuild::Silent) | None => None,
     }
 }
