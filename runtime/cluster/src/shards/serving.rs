@@ -1,8 +1,10 @@
 //! Which shards this node serves right now: written by the protocol's shell, asked on every call.
 //!
-//! One row a shard and one word for the lease, all atomic, so that the request path takes no lock. A call is counted while it holds a
-//! [`CallPermit`]; a hand-over waits for the count to reach zero (a courtesy, rule 22) and the check before each reply is what keeps the
-//! promise (rule 18).
+//! One row a shard and one word for the lease, all atomic, so that the request path takes no lock. A call is
+//! counted while it holds a [`CallPermit`]; a hand-over waits for the count to reach zero (a courtesy, rule
+//! 22) and the check before each reply is what keeps the promise (rule 18).
+
+mod drills;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,8 +16,9 @@ use tokio::sync::{Notify, watch};
 use crate::clock;
 use crate::shards::standstill::Standstill;
 
-/// Whether this build answers without a live lease and under epochs that are over, so that a fault test can prove that it would see that: built
-/// with `SHARDLOOM_BREAK=epoch-check` in the compiler's environment, and never otherwise.
+/// Whether this build answers without a live lease and under epochs that are over, so that a fault test can
+/// prove that it would see that: built with `SHARDLOOM_BREAK=epoch-check` in the compiler's environment, and
+/// never otherwise.
 pub const SKIPS_EPOCH_CHECK: bool = match option_env!("SHARDLOOM_BREAK") {
     Some(broken) => matches!(broken.as_bytes(), b"epoch-check"),
     None => false,
@@ -52,6 +55,7 @@ pub struct ServingTable {
     told_live: AtomicBool,
     idle: Notify,
     changed: watch::Sender<u64>,
+    drills: drills::Drills,
 }
 
 impl ServingTable {
@@ -113,11 +117,12 @@ impl ServingTable {
     }
 
     pub(crate) fn set_lease(&self, until: Time) {
-        self.lease_until.store(until.0, Ordering::SeqCst);
+        self.drills.lease(until, |until| self.lease_until.store(until.0, Ordering::SeqCst));
         self.tell_lease();
     }
 
-    /// Wakes everybody who waits if the lease has begun or run out since they were last told; due on every tick.
+    /// Wakes everybody who waits if the lease has begun or run out since they were last told; due on every
+    /// tick.
     pub(crate) fn tell_lease(&self) {
         let live = self.lease_live();
         if self.told_live.swap(live, Ordering::SeqCst) != live {
@@ -149,8 +154,13 @@ impl ServingTable {
         }
     }
 
+    /// How many permits of a shard are out.
+    pub fn calls(&self, shard: ShardId) -> u32 {
+        self.row(shard).map_or(0, |row| row.calls.load(Ordering::SeqCst))
+    }
+
     pub(crate) fn is_idle(&self, shard: ShardId) -> bool {
-        self.row(shard).is_none_or(|row| row.calls.load(Ordering::SeqCst) == 0)
+        self.calls(shard) == 0
     }
 
     /// Completes when a call of some held shard has ended.
@@ -160,7 +170,9 @@ impl ServingTable {
 
     /// Wakes everybody who waits for a change.
     pub(crate) fn bump(&self) {
-        self.changed.send_modify(|count| *count += 1);
+        if !self.drills.withholds_changes() {
+            self.changed.send_modify(|count| *count += 1);
+        }
     }
 }
 

@@ -1,9 +1,11 @@
-//! The state of one shard while this node serves it under one epoch: what is in the database, and on top of it what is written, committed
-//! or not.
+//! The state of one shard while this node serves it under one epoch: what is in the database, and on top of
+//! it what is written, committed or not.
 //!
 //! A write is visible to later reads at once, before it is on anybody's disk. What rests on it must not
 //! leave the node before [`ServedState::committed`] has reached it (rule 25). When the shard is not served
 //! any more the top goes, and reading fails.
+
+mod drills;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +15,7 @@ use shardloom_protocol::batch::{BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, Wri
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::requests::Past;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::db::StateDb;
 use super::error::{NotWritten, StateError};
@@ -34,7 +36,8 @@ pub(crate) struct Submission {
     pub(crate) batch: Arc<[u8]>,
 }
 
-/// The state of a shard that is served. Calls of one workload on the shard must not overlap: whoever writes is the only one who does.
+/// The state of a shard that is served. Calls of one workload on the shard must not overlap: whoever writes
+/// is the only one who does.
 #[derive(Debug)]
 pub struct ServedState {
     at: ShardEpoch,
@@ -52,6 +55,8 @@ struct Top {
     overlay: Overlay,
     last: Position,
     served: bool,
+    /// What a test has the next write wait for.
+    delay: Option<oneshot::Receiver<()>>,
 }
 
 impl Top {
@@ -72,9 +77,10 @@ impl ServedState {
         overlay: Overlay,
         last: Position,
     ) -> (ServedState, watch::Sender<Position>) {
-        // All that the log holds when a shard begins to be served is on a write quorum: its commit rests on the barrier.
+        // All that the log holds when a shard begins to be served is on a write quorum: its commit rests on
+        // the barrier.
         let (sender, committed) = watch::channel(last);
-        let top = Mutex::new(Top { overlay, last, served: true });
+        let top = Mutex::new(Top { overlay, last, served: true, delay: None });
         (ServedState { at, copy, db, unflushed, submit, log, committed, top }, sender)
     }
 
@@ -106,7 +112,8 @@ impl ServedState {
         }
     }
 
-    /// The rows from `start` to before `end`, or to the last, ordered by the bytes of their keys, all earlier writes seen. May block on the disk.
+    /// The rows from `start` to before `end`, or to the last, ordered by the bytes of their keys, all earlier
+    /// writes seen. May block on the disk.
     ///
     /// # Errors
     ///
@@ -146,7 +153,8 @@ impl ServedState {
         self.top().overlay.workloads()
     }
 
-    /// Where the newest write stands that was submitted on this shard under this epoch, or else the end of the log when it began.
+    /// Where the newest write stands that was submitted on this shard under this epoch, or else the end of
+    /// the log when it began.
     pub fn last(&self) -> Position {
         self.top().last
     }
@@ -184,8 +192,8 @@ impl ServedState {
         batch.reply.filter(|_| batch.request == request)
     }
 
-    /// Writes a batch: waits for room on the way to the log, then gives it the next position. Later reads see it; it is committed once
-    /// [`ServedState::committed`] reaches the position.
+    /// Writes a batch: waits for room on the way to the log, then gives it the next position. Later reads see
+    /// it; it is committed once [`ServedState::committed`] reaches the position.
     ///
     /// # Errors
     ///
@@ -228,6 +236,10 @@ impl ServedState {
         {
             return Err(NotWritten::DiskFull { full_for });
         }
+        let delay = self.top().delay.take();
+        if let Some(delay) = delay {
+            let _ = delay.await;
+        }
         let permit = self.submit.reserve().await.map_err(|_| NotWritten::NotServed)?;
         loop {
             let seen = self.last();
@@ -257,8 +269,8 @@ impl ServedState {
         Ok(Submission { at: self.at, batch: Arc::from(&encoded[..]) })
     }
 
-    /// Counts what a workload keeps. Where another size is recorded, which builds have done whose calls of one workload
-    /// overlapped, the log is told the difference.
+    /// Counts what a workload keeps. Where another size is recorded, which builds have done whose calls of
+    /// one workload overlapped, the log is told the difference.
     ///
     /// # Errors
     ///
@@ -277,13 +289,18 @@ impl ServedState {
         }
         let growth = counted as i64 - top.overlay.bytes(workload) as i64;
         if growth != 0 {
-            let (workload, changes) = (workload.to_owned(), Vec::new());
-            let batch = WriteBatch { request: 0, workload, changes, reply: None, idempotency: None };
-            let submission = self.submission(&batch, growth)?;
-            top.add(&batch, growth);
-            permit.send(submission);
+            permit.send(self.record_growth(&mut top, workload, growth)?);
         }
         Ok(())
+    }
+
+    /// Changes the size that is recorded for a workload, and no row. The log must get what it returns.
+    fn record_growth(&self, top: &mut Top, workload: &str, growth: i64) -> Result<Submission, NotWritten> {
+        let (workload, changes) = (workload.to_owned(), Vec::new());
+        let batch = WriteBatch { request: 0, workload, changes, reply: None, idempotency: None };
+        let submission = self.submission(&batch, growth)?;
+        top.add(&batch, growth);
+        Ok(submission)
     }
 
     /// Bytes of all keys and values of a workload, looked at one by one.

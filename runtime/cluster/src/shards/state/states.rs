@@ -18,6 +18,22 @@ struct Row {
     committed: watch::Sender<Position>,
     /// Up to where the log has confirmed what the state numbered.
     sequenced: Position,
+    /// Up to where it is committed, while a test keeps that from those who wait.
+    withheld: Option<Position>,
+}
+
+impl Row {
+    fn commit(&mut self, position: Position) {
+        if let Some(withheld) = &mut self.withheld {
+            *withheld = position.max(*withheld);
+            return;
+        }
+        self.committed.send_if_modified(|known| {
+            let more = position > *known;
+            *known = position.max(*known);
+            more
+        });
+    }
 }
 
 /// The states of all shards that this node serves now; the protocol's shell changes it, calls look theirs up.
@@ -50,7 +66,7 @@ impl States {
 
     pub(crate) fn start(&self, state: ServedState, committed: watch::Sender<Position>) {
         let (shard, sequenced) = (state.at().shard, state.last());
-        let row = Row { state: Arc::new(state), committed, sequenced };
+        let row = Row { state: Arc::new(state), committed, sequenced, withheld: None };
         if let Some(old) = self.rows().insert(shard, row) {
             old.state.end();
         }
@@ -81,13 +97,18 @@ impl States {
 
     /// A write quorum holds the log up to here.
     pub(crate) fn committed(&self, at: ShardEpoch, position: Position) {
-        let rows = self.rows();
-        if let Some(row) = rows.get(&at.shard).filter(|row| row.state.at() == at) {
-            row.committed.send_if_modified(|known| {
-                let more = position > *known;
-                *known = position.max(*known);
-                more
-            });
+        if let Some(row) = self.rows().get_mut(&at.shard).filter(|row| row.state.at() == at) {
+            row.commit(position);
+        }
+    }
+
+    /// For tests: tells nobody of a shard's commits, as if its replicas were slow, or tells of all of them.
+    /// It lasts for one epoch at most.
+    pub fn withhold_commits(&self, shard: ShardId, withheld: bool) {
+        if let Some(row) = self.rows().get_mut(&shard) {
+            let upto = row.withheld.take().unwrap_or_default();
+            row.withheld = withheld.then_some(upto);
+            row.commit(upto);
         }
     }
 
