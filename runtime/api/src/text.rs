@@ -72,6 +72,16 @@ fn without(text: &str, is_kept: impl Fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
+/// A token or secret as it was saved or typed: without what editors, shells and web pages put around it.
+pub fn bare_token(text: &str) -> String {
+    let is_around = |letter: char| {
+        letter.is_whitespace()
+            || matches!(letter, '\u{feff}' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '"' | '\'')
+    };
+    let text = text.trim_matches(is_around);
+    text.strip_prefix("Bearer ").unwrap_or(text).trim_matches(is_around).to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

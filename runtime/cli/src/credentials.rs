@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
+use shardloom_api::text::bare_token;
 use shardloom_api::text::{look_alike, saved};
 
 /// The most bytes read from the file: more is not ours.
@@ -247,16 +248,6 @@ pub(super) fn token_in(path: &Path) -> anyhow::Result<String> {
         bail!("{} has no token in it", path.display());
     }
     Ok(token)
-}
-
-/// A token or secret as it was saved or typed: without what editors, shells and web pages put around it.
-pub fn bare_token(text: &str) -> String {
-    let is_around = |letter: char| {
-        letter.is_whitespace()
-            || matches!(letter, '\u{feff}' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '"' | '\'')
-    };
-    let text = text.trim_matches(is_around);
-    text.strip_prefix("Bearer ").unwrap_or(text).trim_matches(is_around).to_owned()
 }
 
 /// One spelling for one server, so that a trailing slash does not hide a token.

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use clap::Args;
 use clap::builder::TypedValueParser;
+use shardloom_api::text::bare_token;
 
 use super::client::{Client, ClientError};
-use super::credentials::{bare_token, token_in};
+use super::credentials::token_in;
 use super::output::Output;
 use super::plain_http::PlainHttp;
 

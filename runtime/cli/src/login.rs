@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 use clap::Args;
 use shardloom_api::status::STATUS;
-use shardloom_api::text::saved;
+use shardloom_api::text::{bare_token, saved};
 
 use super::global::Global;
 use super::status;
 use super::waiting::Wait;
-use crate::credentials::{Credentials, TOKEN_BYTES_MAX, bare_token, token_in};
+use crate::credentials::{Credentials, TOKEN_BYTES_MAX, token_in};
 
 /// Keep a cluster's admin token, so that commands on this machine just work.
 #[derive(Args)]

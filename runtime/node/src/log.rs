@@ -1,7 +1,7 @@
 //! The log of a node: its lines go to standard error by a bounded queue and a thread of their own.
 //!
-//! Whoever reads them may pause (a terminal, a log driver) or leave. A node that wrote its lines itself would then
-//! wait with its leases, or fail. What does not fit is dropped and counted.
+//! Whoever reads them may pause (a terminal, a log driver) or leave. A node that wrote its lines itself would
+//! then wait with its leases, or fail. What does not fit is dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -54,7 +54,10 @@ pub fn released_binary() -> Result<PathBuf> {
 }
 
 /// A program that runs the binary as a build would that reads formats up to `level`.
-fn held_back(level: u64) -> Result<PathBuf> {
+///
+/// # Errors
+/// As [`older_binary`].
+pub fn held_back(level: u64) -> Result<PathBuf> {
     let binary = binary()?;
     let directory = binary.parent().context("the binary is in no directory")?;
     let script = format!(

@@ -9,9 +9,9 @@ use clap::Args;
 use shardloom_api::access::{JOIN_TOKEN, NewJoinToken};
 use shardloom_api::health::READYZ;
 use shardloom_api::status::{STATUS, Status};
-use shardloom_api::text::saved;
+use shardloom_api::text::{bare_token, saved};
 use shardloom_cli::client::{Client, QUICK};
-use shardloom_cli::credentials::{Credentials, bare_token};
+use shardloom_cli::credentials::Credentials;
 use shardloom_cli::watch::Watch;
 use shardloom_cli::{Global, descriptors, output, progress};
 use shardloom_cluster::ClusterError;
@@ -21,8 +21,9 @@ use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::dev_home::Home;
-use crate::server::config::{Bootstrap, Join, Listen, LogFormat, NodeConfig};
-use crate::{log, machine, server};
+use crate::config::{Bootstrap, Join, Listen, LogFormat, NodeConfig, machine};
+use crate::log;
+use crate::node::boot;
 
 /// The most nodes: each needs ports, sockets and logs of its own.
 const NODES_MAX: u16 = 64;
@@ -48,13 +49,15 @@ pub(super) struct Dev {
     /// How many nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX.into()))]
     nodes: u16,
-    /// The first node's HTTP port; left out, that of the cluster that is kept, or 7080. For a second cluster on this machine, take another one.
+    /// The first node's HTTP port; left out, that of the cluster that is kept, or 7080. For a second cluster
+    /// on this machine, take another one.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     http_port: Option<u16>,
     /// How many shards a new cluster gets.
     #[arg(long, value_name = "N", default_value_t = 1024)]
     shards: u32,
-    /// Take clients at all addresses of the machine, by plain HTTP: 0.0.0.0 or ::. For a container, or a phone.
+    /// Take clients at all addresses of the machine, by plain HTTP: 0.0.0.0 or ::. For a container, or a
+    /// phone.
     #[arg(long, value_name = "IP", value_parser = every_address)]
     listen: Option<IpAddr>,
     /// Build and deploy this directory, and do so again whenever its source changes.
@@ -81,7 +84,8 @@ impl Dev {
 
     /// Runs the cluster until Ctrl-C, and returns its id.
     fn run_in(&self, data: &Path) -> anyhow::Result<String> {
-        // Before anything starts: a directory that cannot be watched is found out at once, and so is a port that is taken.
+        // Before anything starts: a directory that cannot be watched is found out at once, and so is a port
+        // that is taken.
         let watch = self.watch.clone().map(Watch::new).transpose()?;
         let home = Home::open(data, self.http_port, self.nodes)?;
         let mut cluster = Cluster::new(&home)?;
@@ -103,7 +107,8 @@ impl Dev {
             output::say(format!("node-{index} was removed from the cluster, so it is not started: {then}"));
         }
         let kept = token_file.exists();
-        // Nodes that were here before find their cluster by themselves, and it may need them to begin. The first one makes it.
+        // Nodes that were here before find their cluster by themselves, and it may need them to begin. The
+        // first one makes it.
         let begins = |index: u16| index == 1 || (kept && home.directory(index).join("gossip.db").exists());
         let (old, new): (Vec<u16>, Vec<u16>) = left.into_iter().partition(|index| begins(*index));
         if old.is_empty() {
@@ -204,7 +209,7 @@ struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     fn new(home: &'a Home<'a>) -> anyhow::Result<Self> {
-        let runtime = server::runtime(&home.config(1).limits)?;
+        let runtime = boot::runtime(&home.config(1).limits)?;
         let interrupted = CancellationToken::new();
         let given_up = CancellationToken::new();
         let mut listener = JoinSet::new();
@@ -227,11 +232,12 @@ impl<'a> Cluster<'a> {
     }
 
     fn start(&mut self, index: u16, config: NodeConfig) {
-        let node = Box::pin(server::run(config, self.shutdown.clone()));
+        let node = Box::pin(boot::run(config, self.shutdown.clone()));
         self.nodes.spawn_on(async move { (index, node.await) }, self.runtime.handle());
     }
 
-    /// Looks until something is there, told how many nodes run; a node that ends early, or Ctrl-C, ends the wait.
+    /// Looks until something is there, told how many nodes run; a node that ends early, or Ctrl-C, ends the
+    /// wait.
     fn wait<T>(&mut self, what: &str, mut look: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
         let end = Instant::now() + READY_MAX;
         loop {

@@ -1,15 +1,15 @@
 //! Where the nodes of `shardloom dev` keep their data, and the ports that they listen on.
 
-use std::fs;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::{Context, anyhow, ensure};
 
-use crate::server::config::{HTTP_PORT, Listen, NodeConfig};
+use crate::config::{HTTP_PORT, Listen, NodeConfig};
 
-/// How long a node's end may take, in milliseconds: all nodes end together, so there is nobody to hand shards over to.
+/// How long a node's end may take, in milliseconds: all nodes end together, so there is nobody to hand shards
+/// over to.
 const SHUTDOWN_MS: u64 = 1_000;
 
 /// How far apart the ports of two nodes are.
@@ -23,8 +23,8 @@ pub(super) struct Home<'a> {
 }
 
 impl<'a> Home<'a> {
-    /// The home of so many nodes, before any of them is started. A cluster that is kept stays at its ports: its nodes look for each other where they
-    /// were.
+    /// The home of so many nodes, before any of them is started. A cluster that is kept stays at its ports:
+    /// its nodes look for each other where they were.
     ///
     /// # Errors
     /// If other ports are wanted for such a cluster, or a port cannot be had.

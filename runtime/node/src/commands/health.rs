@@ -1,4 +1,5 @@
-//! `shardloom health`: whether the node on this machine is ready. It is for containers, which have no other program to ask by.
+//! `shardloom health`: whether the node on this machine is ready. It is for containers, which have no other
+//! program to ask by.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use shardloom_api::health::READYZ;
 use shardloom_cli::Global;
 
 use super::node::read_file;
-use crate::server::config::Listen;
+use crate::config::Listen;
 
 /// Say whether the node on this machine is ready, without a token: by the exit code, 0 or 1.
 #[derive(Args)]
@@ -46,7 +47,8 @@ impl Health {
     }
 }
 
-/// Where a node that listens there is reached from its own machine. Its kernel may lack IPv6, or have it alone.
+/// Where a node that listens there is reached from its own machine. Its kernel may lack IPv6, or have it
+/// alone.
 fn reached_at(listens: SocketAddr) -> SocketAddr {
     if !listens.ip().is_unspecified() {
         return listens;

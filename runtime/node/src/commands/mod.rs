@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 use shardloom_cli::{Command as Client, Global, client_error, output, screen};
 use shardloom_cluster::ClusterError;
 
-use crate::server::rescue_token;
+use crate::operate::rescue_token;
 
 /// A cluster runtime whose shards run WebAssembly components.
 #[derive(Parser)]
@@ -68,7 +68,8 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Shows the help that was asked for, or says what is wrong with the command line: as JSON where that was asked for.
+/// Shows the help that was asked for, or says what is wrong with the command line: as JSON where that was
+/// asked for.
 fn refused(error: &clap::Error) -> ExitCode {
     if error.use_stderr() && std::env::args_os().any(|word| word == "--json") {
         let words = error.render().to_string();

@@ -16,11 +16,12 @@ use tokio_util::sync::CancellationToken;
 use toml::{Table, Value};
 
 use super::{node_config, node_environment};
-use crate::server::config::{GOSSIP_PORT, NodeConfig, PEER_PORT};
-use crate::{log, machine, server};
+use crate::config::{GOSSIP_PORT, NodeConfig, PEER_PORT, machine};
+use crate::log;
+use crate::node::boot;
 
-/// What is logged where SHARDLOOM_LOG says nothing. The consensus library repeats itself at each try to reach a peer that
-/// is gone, as errors: we say that ourselves, once.
+/// What is logged where SHARDLOOM_LOG says nothing. The consensus library repeats itself at each try to reach
+/// a peer that is gone, as errors: we say that ourselves, once.
 const LOG_LEVEL: &str = "info,openraft=error,openraft::replication=off,openraft::engine=off";
 /// The most bytes of a configuration file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -85,7 +86,8 @@ struct Flags {
     /// Where clients connect (TCP) [default: 127.0.0.1:7080]
     #[arg(long, env = "SHARDLOOM_HTTP", value_name = "ADDR")]
     http: Option<SocketAddr>,
-    /// Where people find the page (TCP), and no workload answers [default: the address of --http with the port of --peer]
+    /// Where people find the page (TCP), and no workload answers [default: the address of --http with the
+    /// port of --peer]
     #[arg(long, env = "SHARDLOOM_ADMIN", value_name = "ADDR")]
     admin: Option<SocketAddr>,
     /// Where nodes connect (QUIC over UDP) [default: 127.0.0.1:7081]
@@ -157,7 +159,8 @@ struct PlacementFlags {
     /// How much the node can carry, relative to the others [default: 100]
     #[arg(long, env = "SHARDLOOM_CAPACITY", value_name = "C")]
     capacity: Option<u32>,
-    /// A label: the node list shows it, and workloads may ask for it (`deploy --require-label`); may be repeated.
+    /// A label: the node list shows it, and workloads may ask for it (`deploy --require-label`); may be
+    /// repeated.
     #[arg(long, value_name = "K=V")]
     label: Vec<String>,
 }
@@ -182,10 +185,12 @@ struct AddressFlags {
     /// Allow plain HTTP on an address that is not loopback.
     #[arg(long, env = "SHARDLOOM_INSECURE_HTTP")]
     insecure_http: bool,
-    /// A network of proxies (10.0.0.0/8): components hear from their x-forwarded-* headers whose requests they pass on. May be repeated.
+    /// A network of proxies (10.0.0.0/8): components hear from their x-forwarded-* headers whose requests
+    /// they pass on. May be repeated.
     #[arg(long, env = "SHARDLOOM_TRUSTED_PROXY", value_name = "NETWORK", value_delimiter = ',')]
     trusted_proxy: Vec<String>,
-    /// An origin (https://shop.example) whose pages may call workloads from browsers; * for all. May be repeated.
+    /// An origin (https://shop.example) whose pages may call workloads from browsers; * for all. May be
+    /// repeated.
     #[arg(long, env = "SHARDLOOM_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
     origin: Vec<String>,
     /// Log a line for each request of a client: who, what, its status, how long it took.
@@ -365,10 +370,10 @@ fn run_here(config: NodeConfig) -> anyhow::Result<()> {
     let _log = log::start(config.log_format, LOG_LEVEL);
     descriptors::raise_limit();
     machine::use_small_pages();
-    let runtime = server::runtime(&config.limits)?;
+    let runtime = boot::runtime(&config.limits)?;
     let ended = runtime.block_on(async {
         let shutdown = CancellationToken::new();
-        let mut node = pin!(Box::pin(server::run(config, shutdown.clone())));
+        let mut node = pin!(Box::pin(boot::run(config, shutdown.clone())));
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         loop {
@@ -392,7 +397,7 @@ mod tests {
     use std::io::Write;
 
     use super::*;
-    use crate::server::config::{Bootstrap, JoinPolicy, LogFormat};
+    use crate::config::{Bootstrap, JoinPolicy, LogFormat};
 
     #[derive(clap::Parser)]
     struct Line {

@@ -6,8 +6,8 @@ use serde_json::json;
 use shardloom_cli::output::Output;
 use shardloom_transport::https::Acceptor;
 
-use crate::server::config::{Limits, NodeConfig, Timings};
-use crate::server::meeting::read_secret;
+use crate::config::{Limits, NodeConfig, Timings};
+use crate::node::discovery::read_secret;
 
 /// All but the limits and timings.
 const SAMPLE: &str = include_str!("sample.toml");
@@ -27,7 +27,8 @@ fn defaults(section: &str, settings: &impl Serialize) -> anyhow::Result<String> 
     Ok(format!("[{section}]\n{}", lines.lines().map(|line| format!("#{line}\n")).collect::<String>()))
 }
 
-/// Looks at everything that a node needs at its start and that can be looked at without one, and says what it would do.
+/// Looks at everything that a node needs at its start and that can be looked at without one, and says what it
+/// would do.
 ///
 /// # Errors
 /// What is wrong; the node would end with it.
@@ -71,7 +72,7 @@ mod tests {
     use toml::{Table, Value};
 
     use super::*;
-    use crate::server::config::{Bootstrap, Find, Join};
+    use crate::config::{Bootstrap, Find, Join};
 
     /// The sample with its comments taken away before settings, and only one way to begin.
     fn uncommented(start: &str) -> String {

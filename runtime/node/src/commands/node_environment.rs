@@ -6,10 +6,12 @@ use anyhow::{bail, ensure};
 
 /// The variable with settings as `--set` has them.
 const SET: &str = "SHARDLOOM_SET";
-/// Variables whose values are names, of files or otherwise: any text is one, so nothing else notices a wrong one.
+/// Variables whose values are names, of files or otherwise: any text is one, so nothing else notices a wrong
+/// one.
 const NAMES: [&str; 4] = ["SHARDLOOM_DATA", "SHARDLOOM_NAME", "SHARDLOOM_ZONE", "SHARDLOOM_CONFIG"];
 
-/// Refuses values that a shell would have changed: `docker --env-file` and Kubernetes pass them on as they stand.
+/// Refuses values that a shell would have changed: `docker --env-file` and Kubernetes pass them on as they
+/// stand.
 ///
 /// # Errors
 /// It names the variable, and what is in it.
@@ -30,7 +32,8 @@ fn as_meant(name: &str, value: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The settings of the variable, which come before those of flags: a flag for one setting does not take the others away.
+/// The settings of the variable, which come before those of flags: a flag for one setting does not take the
+/// others away.
 pub(super) fn settings() -> Vec<String> {
     let all = std::env::var(SET).unwrap_or_default();
     all.split(',').map(str::trim).filter(|setting| !setting.is_empty()).map(str::to_owned).collect()

@@ -1,8 +1,8 @@
-//! Where people find the page, and the API for it: an address at which no workload ever answers, so that no page of a workload
-//! shares its origin.
+//! Where people find the page, and the API for it: an address at which no workload ever answers, so that no
+//! page of a workload shares its origin.
 //!
-//! There are three ways to it: a port of its own (`--admin`), a name on the port for clients that only this machine can mean, and a
-//! name of the operator's (`--admin-url`), as a proxy has it.
+//! There are three ways to it: a port of its own (`--admin`), a name on the port for clients that only this
+//! machine can mean, and a name of the operator's (`--admin-url`), as a proxy has it.
 
 use std::sync::OnceLock;
 

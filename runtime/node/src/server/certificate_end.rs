@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use shardloom_api::calendar::{now_unix_ms, span, utc};
 
-use super::view::View;
+use crate::view::View;
 
 /// How long before its end it is told: whoever renews certificates by hand has a weekend and a holiday.
 const TOLD_BEFORE_MS: u64 = 14 * 86_400_000;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use shardloom::server::http::routes::table;
+use shardloom::front::routes::table;
 use shardloom_api::{About, Operation};
 use shardloom_control::TokenRole;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
@@ -196,7 +196,7 @@ async fn a_token_is_listed_without_its_secret_and_good_until_it_is_revoked() {
     let list = client.admin("GET", "/v1/admin/access", b"").await;
     assert!(!list.text().contains(&secret));
     assert_eq!(list.json()[0]["name"], "board");
-    assert_eq!(list.json()[1], json!({ "name": "founder", "role": "admin", "since": 1 }));
+    assert_eq!((&list.json()[1]["name"], &list.json()[1]["role"]), (&json!("founder"), &json!("admin")));
 
     let again = json!({ "name": "board", "role": "admin" }).to_string();
     client.admin("POST", "/v1/admin/access", again.as_bytes()).await.problem(409, "refused", "no");
@@ -242,7 +242,7 @@ async fn a_node_that_was_removed_is_answered_calls_alone() {
     };
     let member = world.view(1).this_node;
     assert!(matches!(ask(member).await, PeerReply::Serving(_)));
-    match ask(NodeId(77)).await {
+    match ask(world.former_member().await).await {
         PeerReply::Refused(why) => assert!(why.contains("removed"), "{why}"),
         other => panic!("it was answered {other:?}"),
     }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use shardloom_protocol::call::{Call, CallReply, GuestRequest};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_protocol::shown::{Shown, ShownCall};
-use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::access::create;
 use crate::client::{Client, Reply, key_of};
 use crate::guests::guest;
-use crate::world::{SHARDS, World};
+use crate::world::{SHARDS, World, hasty};
 
 /// Deploys the guest that tells who calls it.
 async fn deploy(client: &Client, admission: Value) -> Reply {
@@ -160,7 +160,7 @@ fn behind(world: &World, node: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_owner_of_a_shard_decides_whatever_the_node_knows_that_takes_a_call() {
-    let world = World::start(2).await;
+    let world = World::start_with(2, Default::default(), hasty()).await;
     let (client, entry, key) = (world.client(1), world.client(0), key_of(&world, 1));
     let old = create(&client, "old", "caller").await;
     assert_eq!(deploy(&client, json!({})).await.status, 200);
@@ -182,7 +182,7 @@ async fn the_owner_of_a_shard_decides_whatever_the_node_knows_that_takes_a_call(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_is_held_against_the_version_that_runs_once_the_entry_node_knows_it() {
-    let (world, issuer) = (World::start(2).await, Issuer::start());
+    let (world, issuer) = (World::start_with(2, Default::default(), hasty()).await, Issuer::start());
     let (client, entry, key) = (world.client(1), world.client(0), key_of(&world, 1));
     assert_eq!(deploy(&client, json!({})).await.status, 200);
     behind(&world, 0);
@@ -211,6 +211,7 @@ async fn a_node_that_was_removed_is_believed_nothing_about_its_clients() {
     let headers = [("authorization", bearer.as_str()), ("idempotency-key", once)];
     assert_eq!(client.call_with("w", "k", "add", &headers, b"5").await.text(), "5");
 
+    let removed = world.former_member().await;
     let headers = [("shardloom-caller", "token:shop"), ("idempotency-key", once)];
     let request = GuestRequest {
         key: "k".into(),
@@ -224,14 +225,14 @@ async fn a_node_that_was_removed_is_believed_nothing_about_its_clients() {
         workload: "w".into(),
         activation: 0,
         shard: shard_of_str("k", SHARDS),
-        epoch: Epoch(1),
+        epoch: world.view(0).map.epoch(shard_of_str("k", SHARDS)),
         hops: 1,
         time_left_ms: 10_000,
         request: Arc::new(request),
     };
     let shown = ShownCall { call: call.clone(), shown: Shown::Nothing };
     for request in [PeerRequest::ShownCall(Box::new(shown)), PeerRequest::Call(call)] {
-        let reply = world.server(0).handle_peer(NodeId(77), request.encode().unwrap()).await;
+        let reply = world.server(0).handle_peer(removed, request.encode().unwrap()).await;
         match PeerReply::decode(&reply).unwrap() {
             PeerReply::Call(CallReply::Failed { code, .. }) => assert_eq!(code, "unauthenticated"),
             other => panic!("it was answered {other:?}"),

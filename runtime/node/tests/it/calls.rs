@@ -3,12 +3,16 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use shardloom::server::limits::Limits;
+use shardloom::config::limits::Limits;
 
 use crate::client::key_of;
-use crate::link::Link;
 use crate::waiting::until;
-use crate::world::{World, patient};
+use crate::world::{Link, World, patient};
+
+/// The epoch under which a key's shard is served.
+fn epoch(world: &World, key: &str) -> u64 {
+    world.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, crate::world::SHARDS)).0
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_runs_on_the_owner_whichever_node_takes_it() {
@@ -19,12 +23,12 @@ async fn a_call_runs_on_the_owner_whichever_node_takes_it() {
         for (taker, total) in [(0, "1"), (1, "2"), (2, "3")] {
             let reply = world.client(taker).call("word-count", &key, "add", b"").await;
             assert_eq!((reply.status, reply.text()), (200, total));
-            assert_eq!(reply.header("shardloom-node"), format!("{:016x}", owner + 1));
+            assert_eq!(reply.header("shardloom-node"), world.id(owner));
             assert_eq!(
                 reply.header("shardloom-node-http"),
                 world.view(0).members[&world.view(owner).this_node].http
             );
-            assert_eq!(reply.header("shardloom-epoch"), "1");
+            assert_eq!(reply.header("shardloom-epoch"), epoch(&world, &key).to_string());
             assert_eq!(reply.header("shardloom-workload-version"), "1");
             let shard: u32 = reply.header("shardloom-shard").parse().unwrap();
             assert_eq!(shard as usize % 3, owner);
@@ -58,9 +62,9 @@ async fn a_guests_refusal_has_its_own_status_and_the_place() {
         let reply = world.client(0).call("faulty", &key, method, b"so it is").await;
         let problem = reply.problem(status, method, "rolled-back");
         assert_eq!(problem["detail"], "so it is");
-        assert_eq!(problem["epoch"], 1);
+        assert_eq!(problem["epoch"], epoch(&world, &key));
         assert_eq!(problem["retryable"], false);
-        assert_eq!(reply.header("shardloom-node"), "0000000000000002");
+        assert_eq!(reply.header("shardloom-node"), world.id(1).as_str());
     }
 }
 
@@ -78,7 +82,7 @@ async fn a_faulty_guest_costs_its_caller_an_error_and_the_next_caller_nothing() 
         ] {
             let reply = client.call("faulty", &key, method, b"").await;
             reply.problem(status, code, "rolled-back");
-            assert_eq!(reply.header("shardloom-epoch"), "1");
+            assert_eq!(reply.header("shardloom-epoch"), epoch(&world, &key).to_string());
             let next = client.call("faulty", &key, "ok", b"alive").await;
             assert_eq!((next.status, next.text()), (200, "alive"), "after {method}");
         }
@@ -272,7 +276,7 @@ async fn a_call_that_was_not_sent_waits_and_one_that_was_is_unknown() {
     assert_eq!(reply.text(), "1");
 
     world.link(1, Link::RepliesLost);
-    let reply = client.call("word-count", &key, "add", b"").await;
+    let reply = client.call_with("word-count", &key, "add", &[("shardloom-timeout-ms", "3000")], b"").await;
     // Whether the last attempt or the deadline came first, is chance.
     let (status, code) = if reply.status == 504 { (504, "deadline-exceeded") } else { (502, "owner-lost") };
     assert_eq!(reply.problem(status, code, "unknown")["retryable"], false);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use shardloom::server::view::View;
+use shardloom::view::View;
 
 use crate::guests::guest;
 use crate::world::{ADMIN_TOKEN, World};

@@ -4,13 +4,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use shardloom::server::http::routes::table;
-use shardloom::server::limits::{Limits, Timings};
+use shardloom::config::limits::{Limits, Timings};
+use shardloom::front::routes::table;
 use shardloom_api::Verb;
 
-use crate::link::Link;
 use crate::waiting::until;
-use crate::world::{ADMIN_TOKEN, SHARDS, World};
+use crate::world::{ADMIN_TOKEN, SHARDS, World, hasty, patient};
 
 /// Sends bytes as they are, and returns what comes back until the node closes.
 async fn raw(world: &World, bytes: Vec<u8>) -> String {
@@ -104,7 +103,7 @@ async fn a_node_whose_lease_comes_back_at_once_has_been_ready() {
     world.lease(0, false);
     let client = world.client(0);
     let leads_again = async {
-        until("the question has come", || !world.server(0).askers.know(Instant::now())).await;
+        until("the question has come", || !world.server(0).probes.know(Instant::now())).await;
         world.lease(0, true);
     };
     let (reply, ()) = tokio::join!(client.send("GET", "/readyz", &[], b""), leads_again);
@@ -114,7 +113,7 @@ async fn a_node_whose_lease_comes_back_at_once_has_been_ready() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_disk_stands_still_tells_the_status_all_the_same() {
     let world = World::start(1).await;
-    world.link(0, Link::Mute);
+    let _stalled = world.stall(0).await;
     let status = world.client(0).admin("GET", "/v1/status", b"").await;
     assert_eq!(status.status, 200);
     assert_eq!(status.json()["shards"]["served"], SHARDS);
@@ -123,14 +122,15 @@ async fn a_node_whose_disk_stands_still_tells_the_status_all_the_same() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_state_of_the_cluster_reads_as_the_contract_says() {
     let world = World::start(2).await;
+    let epoch = world.view(1).epoch().0;
     let status = world.client(1).admin("GET", "/v1/status", b"").await.json();
-    assert_eq!(status["cluster_id"], "0000000000000007");
-    assert_eq!(status["leader"], "0000000000000001");
-    assert_eq!(status["epoch"], 1);
+    assert_eq!(status["cluster_id"], world.handle(0).cluster().to_string());
+    assert_eq!(status["leader"], world.id(0));
+    assert_eq!(status["epoch"], epoch);
     assert_eq!(status["shards"], serde_json::json!({ "total": SHARDS, "served": SHARDS, "unavailable": 0 }));
-    let node = &status["nodes"][1];
+    let node = status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == world.id(1)).unwrap();
     assert_eq!(node["state"], "live");
-    assert_eq!(node["role"], "voter");
+    assert_eq!(node["role"], "learner");
     assert_eq!(node["http"], world.address(1).to_string());
     assert_eq!(node["shards_owned"], SHARDS / 2);
     let nodes = world.client(0).admin("GET", "/v1/nodes", b"").await.json();
@@ -141,8 +141,8 @@ async fn the_state_of_the_cluster_reads_as_the_contract_says() {
     assert_eq!(
         shards[1],
         serde_json::json!({
-            "shard": 1, "owner": "0000000000000002", "epoch": 1, "state": "served", "weight": 1,
-            "replicas": ["0000000000000002", "0000000000000001"],
+            "shard": 1, "owner": world.id(1), "epoch": world.view(0).map.epoch(shardloom_sharding::ids::ShardId(1)).0, "state": "served", "weight": 1,
+            "replicas": [world.id(1), world.id(0)],
         })
     );
     let endpoints = world.client(0).admin("GET", "/v1/endpoints", b"").await.json();
@@ -219,7 +219,7 @@ async fn a_body_of_1_gb_is_refused_before_it_is_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_beyond_the_bound_wait_and_slow_heads_are_cut_off() {
     let limits = Limits { connections_max: 2, ..Limits::default() };
-    let timings = Timings { header_read_ms: 300, ..Timings::default() };
+    let timings = Timings { header_read_ms: 300, ..patient() };
     let world = World::start_with(1, limits, timings).await;
     let idle: Vec<TcpStream> = (0..2).map(|_| TcpStream::connect(world.address(0)).unwrap()).collect();
     until("both are open", || world.server(0).metrics.connections.get() == 2).await;
@@ -232,7 +232,7 @@ async fn connections_beyond_the_bound_wait_and_slow_heads_are_cut_off() {
 async fn a_connection_that_stands_still_after_its_first_request_is_closed() {
     const CLIENTS: usize = 20;
     let limits = Limits { connections_max: 2 * CLIENTS as u64 + 2, ..Limits::default() };
-    let timings = Timings { header_read_ms: 200, keep_alive_ms: 400, ..Timings::default() };
+    let timings = Timings { header_read_ms: 200, keep_alive_ms: 400, ..patient() };
     let world = World::start_with(1, limits, timings).await;
     let ask = |_| {
         let mut connection = TcpStream::connect(world.address(0)).unwrap();
@@ -249,7 +249,7 @@ async fn a_connection_that_stands_still_after_its_first_request_is_closed() {
 async fn a_client_that_takes_no_response_is_cut_off() {
     /// Responses of some 100 KB: more than the system keeps for a connection.
     const REQUESTS: usize = 400;
-    let timings = Timings { body_idle_ms: 300, ..Timings::default() };
+    let timings = Timings { body_idle_ms: 300, ..patient() };
     let world = World::start_with(1, Limits::default(), timings).await;
     let request =
         format!("GET /v1/openapi.json HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {ADMIN_TOKEN}\r\n\r\n");
@@ -261,23 +261,22 @@ async fn a_client_that_takes_no_response_is_cut_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn administration_answers_as_the_contract_says() {
-    let world = World::start(3).await;
+    let world = World::start_with(3, Limits::default(), hasty()).await;
     let client = world.client(1);
     let token = client.admin("POST", "/v1/admin/tokens", b"").await.json();
     assert_eq!(token["expires_in_s"], 900);
     assert!(token["token"].is_string());
     let stepped = client.admin("POST", "/v1/admin/step-down", b"").await.json();
-    assert_eq!(stepped, serde_json::json!({ "leader": "0000000000000003" }));
-    let drained = client.admin("POST", "/v1/admin/nodes/0000000000000002/drain", b"").await.json();
-    assert_eq!(drained, serde_json::json!({ "id": "0000000000000002", "state": "draining" }));
-    let remove = "/v1/admin/nodes/0000000000000002/remove?force=false";
-    let detail = client.admin("POST", remove, b"").await.problem(409, "refused", "no")["detail"].to_string();
+    assert!(
+        [1, 2].map(|node| serde_json::json!({ "leader": world.id(node) })).contains(&stepped),
+        "{stepped}"
+    );
+    let remove = format!("/v1/admin/nodes/{}/remove?force=false", world.id(0));
+    let detail = client.admin("POST", &remove, b"").await.problem(409, "refused", "no")["detail"].to_string();
     assert!(detail.contains("still holds"), "{detail}");
+    let drained = client.admin("POST", &format!("/v1/admin/nodes/{}/drain", world.id(0)), b"").await.json();
+    assert_eq!(drained, serde_json::json!({ "id": world.id(0), "state": "draining" }));
     client.admin("DELETE", "/v1/workloads/none", b"").await.problem(404, "unknown-workload", "no");
-    world.change(|view| view.leader = None);
-    let reply = client.admin("POST", "/v1/admin/tokens", b"").await;
-    assert_eq!(reply.problem(503, "no-leader", "no")["retryable"], true);
-    assert_eq!(reply.header("retry-after"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,15 +1,15 @@
 //! Uploads and deploys.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use shardloom::server::unnamed_components;
+use shardloom::operate::components::unused;
 
 use crate::client::{Client, key_of, sha256};
 use crate::guests::guest;
-use crate::link::Link;
 use crate::waiting::until;
-use crate::world::World;
+use crate::world::{Link, World, hasty};
 
 async fn put(client: &Client, name: &str, manifest: serde_json::Value) -> crate::client::Reply {
     client.admin("PUT", &format!("/v1/workloads/{name}"), manifest.to_string().as_bytes()).await
@@ -23,7 +23,7 @@ async fn a_deploy_is_confirmed_by_all_live_nodes_and_serves_on_each() {
     let reply = put(&world.client(1), "w", json!({ "component": digest, "config": { "a": "b" } })).await;
     let deployed = reply.json();
     assert_eq!(deployed["component"], digest.as_str());
-    let all = ["0000000000000001", "0000000000000002", "0000000000000003"];
+    let all = BTreeSet::from([0, 1, 2].map(|node| world.id(node)));
     assert_eq!(deployed["confirmed_by"], json!(all));
     for node in 0..3 {
         assert_eq!(world.client(node).call("w", "k", "ok", b"x").await.text(), "x");
@@ -84,8 +84,8 @@ async fn what_is_no_fit_component_is_refused_with_the_reason_and_changes_nothing
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_component_larger_than_the_bound_is_refused_early() {
-    let limits = shardloom::server::limits::Limits { component_bytes_max: 1000, ..Default::default() };
-    let world = World::start_with(1, limits, Default::default()).await;
+    let limits = shardloom::config::limits::Limits { component_bytes_max: 1000, ..Default::default() };
+    let world = World::start_with(1, limits, crate::world::patient()).await;
     let bytes = guest("faulty");
     let reply = world.client(0).admin("PUT", &format!("/v1/components/{}", sha256(&bytes)), &bytes).await;
     reply.problem(413, "too-large", "no");
@@ -131,31 +131,27 @@ async fn two_deploys_of_one_name_at_once_conflict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_node_that_does_not_confirm_stops_the_deploy_and_a_dead_one_does_not() {
     // It bounds the compilation of an upload, too: that must end on a busy machine.
-    let timings = shardloom::server::limits::Timings { deploy_confirm_ms: 10_000, ..Default::default() };
-    let world = World::start_with(2, Default::default(), timings).await;
-    let client = world.client(0);
+    let timings = shardloom::config::limits::Timings { deploy_confirm_ms: 10_000, ..hasty() };
+    let world = World::start_with(3, Default::default(), timings).await;
+    let (client, key) = (world.client(0), key_of(&world, 1));
     let digest = client.upload(&guest("faulty")).await;
     world.link(1, Link::Cut);
     let reply = put(&client, "w", json!({ "component": digest })).await;
     let detail = reply.problem(503, "not-confirmed", "no")["detail"].to_string();
-    assert!(detail.contains("0000000000000002"), "{detail}");
-    world.change(|view| {
-        let silent = view.members.values_mut().last().unwrap();
-        silent.live = false;
-        silent.state = shardloom_api::nodes::NodeState::Silent;
-    });
+    assert!(detail.contains(&world.id(1)), "{detail}");
+    world.cut_off(1);
+    until("the node is silent", || !world.view(0).is_live(world.handle(1).me())).await;
     let reply = put(&client, "w", json!({ "component": digest })).await;
-    assert_eq!(reply.json()["confirmed_by"], json!(["0000000000000001"]));
+    assert_eq!(reply.json()["confirmed_by"], json!(BTreeSet::from([world.id(0), world.id(2)])));
     // It comes back, and has the component before anybody calls.
     world.link(1, Link::Up);
-    world.change(|view| view.members.values_mut().for_each(|member| member.live = true));
+    world.reconnect(1);
     let host = world.server(1).guests.host().clone();
     let digests = || futures::executor::block_on(host.digests()).unwrap();
     until("the node that came later has the component", || {
         tokio::task::block_in_place(|| digests().iter().any(|found| found.to_string() == digest))
     })
     .await;
-    let key = key_of(&world, 1);
     assert_eq!(client.call("w", &key, "ok", b"x").await.text(), "x");
 }
 
@@ -210,9 +206,9 @@ async fn a_component_that_nothing_names_goes_and_what_may_run_stays() {
     let [named, unnamed] = [client.upload(&guest("counter")).await, client.upload(&guest("echo")).await];
     let found =
         async |digest: &str| client.admin("GET", &format!("/v1/components/{digest}"), b"").await.status;
-    unnamed_components::remove(&world.server(0), unnamed_components::KEPT_MIN).await;
+    unused::remove(&world.server(0), unused::KEPT_MIN).await;
     assert_eq!((found(&named).await, found(&unnamed).await), (200, 200), "it was uploaded just now");
-    unnamed_components::remove(&world.server(0), Duration::ZERO).await;
+    unused::remove(&world.server(0), Duration::ZERO).await;
     assert_eq!((found(&named).await, found(&unnamed).await), (200, 404));
     assert_eq!(client.call("counter", "k", "add", b"1").await.text(), "1");
 }

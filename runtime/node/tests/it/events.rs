@@ -5,18 +5,22 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use shardloom_control::Event;
+use shardloom_control::ControlCommand;
 use shardloom_control::events::EVENTS_MAX;
+use shardloom_control::operations::UpdateMember;
 
 use crate::client::Client;
 use crate::waiting::until;
-use crate::world::{ADMIN_TOKEN, World};
+use crate::world::{ADMIN_TOKEN, World, hasty};
 
 /// Streams that a node serves at once.
 const STREAMS_MAX: usize = 64;
 
-fn undeployed(name: &str) -> Event {
-    Event::Undeployed { name: name.to_owned() }
+/// Has something happen: the first node says of itself what is known. Says at which index.
+async fn happen(world: &World) -> u64 {
+    let member =
+        world.handle(0).applied().read().control.as_ref().unwrap().members[&world.handle(0).me()].clone();
+    world.write(ControlCommand::UpdateMember(UpdateMember { member })).await
 }
 
 /// The events of a stream: id, type and what it says.
@@ -77,11 +81,11 @@ fn next_data(reader: &mut BufReader<TcpStream>) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_comes_again_with_the_last_index_misses_nothing_and_gets_nothing_twice() {
     let world = World::start(2).await;
-    let at: Vec<u64> = ["a", "b", "c"].map(|name| world.happen(undeployed(name))).into();
+    let at = [happen(&world).await, happen(&world).await, happen(&world).await];
     let client = world.client(0);
-    let all = kept(&client, "").await;
+    let all = kept(&client, &format!("&since={}", at[0] - 1)).await;
     assert_eq!(all.iter().map(|(index, ..)| *index).collect::<Vec<_>>(), at);
-    assert_eq!(all[1].2, json!({ "index": at[1], "type": "undeployed", "name": "b" }));
+    assert_eq!(all[1].2, json!({ "index": at[1], "type": "member-changed", "node": world.id(0) }));
 
     let elsewhere = world.client(1);
     assert_eq!(kept(&elsewhere, &format!("&since={}", at[0])).await, all[1..]);
@@ -100,9 +104,9 @@ async fn whoever_comes_again_with_the_last_index_misses_nothing_and_gets_nothing
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_was_away_for_too_long_is_told_of_the_gap() {
     let world = World::start(1).await;
-    let first = world.happen(undeployed("first"));
-    for _ in 0..EVENTS_MAX + 5 {
-        world.happen(undeployed("w"));
+    let first = happen(&world).await;
+    for _ in 0..=EVENTS_MAX / 64 {
+        futures::future::join_all((0..64).map(|_| happen(&world))).await;
     }
     let client = world.client(0);
     let resumed = kept(&client, &format!("&since={first}")).await;
@@ -117,17 +121,18 @@ async fn a_client_that_was_away_for_too_long_is_told_of_the_gap() {
 #[tokio::test(flavor = "multi_thread")]
 async fn events_come_as_they_happen_until_the_node_ends() {
     let world = World::start(1).await;
-    world.happen(undeployed("a"));
+    let at = happen(&world).await;
+    let since = format!("since={}", at - 1);
     let address = world.address(0);
-    let (head, mut reader) = tokio::task::spawn_blocking(move || follow(address, "since=0")).await.unwrap();
+    let (head, mut reader) = tokio::task::spawn_blocking(move || follow(address, &since)).await.unwrap();
     assert!(head.contains("200"), "{head}");
     let (first, mut reader) =
         tokio::task::spawn_blocking(move || (next_data(&mut reader), reader)).await.unwrap();
-    assert_eq!(first["name"], "a");
-    world.happen(undeployed("b"));
+    assert_eq!(first["index"], at);
+    let at = happen(&world).await;
     let (second, mut reader) =
         tokio::task::spawn_blocking(move || (next_data(&mut reader), reader)).await.unwrap();
-    assert_eq!(second["name"], "b");
+    assert_eq!(second["index"], at);
     world.server(0).finish(Duration::from_secs(20)).await;
     let rest = tokio::task::spawn_blocking(move || {
         let mut rest = String::new();
@@ -169,18 +174,20 @@ async fn no_more_than_so_many_follow_a_node() {
     world.client(0).admin("GET", "/v1/events", b"").await.problem(503, "overloaded", "no");
     drop(streams.pop());
     let server = world.server(0);
-    until("the one that left has made room", || {
-        // What is written to a connection that is gone is how the node notices.
-        world.happen(undeployed("w"));
-        server.metrics.connections.get() < STREAMS_MAX as i64
-    })
-    .await;
+    let has_room = async {
+        while server.metrics.connections.get() >= STREAMS_MAX as i64 {
+            // What is written to a connection that is gone is how the node notices.
+            happen(&world).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), has_room).await.expect("the one that left has made room");
     assert!(!kept(&world.client(0), "").await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_audit_names_the_token_what_was_done_and_what_was_refused() {
-    let world = World::start(2).await;
+    let world = World::start_with(3, Default::default(), hasty()).await;
+    let (before, entries) = (world.view(0).applied, world.audit().len());
     let client = world.client(0);
     let wanted = json!({ "name": "ci", "role": "deployer" }).to_string();
     let made = client.admin("POST", "/v1/admin/access", wanted.as_bytes()).await.json();
@@ -192,7 +199,8 @@ async fn the_audit_names_the_token_what_was_done_and_what_was_refused() {
     client.send("DELETE", "/v1/admin/access/ci", &as_ci, b"").await.problem(403, "forbidden", "no");
     client.admin("POST", "/v1/admin/step-down", b"").await.json();
 
-    let reply = world.client(1).admin("GET", "/v1/audit", b"").await;
+    until("the second node has it all", || world.view(1).applied >= world.view(0).applied).await;
+    let reply = world.client(1).admin("GET", &format!("/v1/audit?since={before}"), b"").await;
     assert!(!reply.text().contains(secret), "the secret is nowhere: {}", reply.text());
     let audit = reply.json();
     let told: Vec<(&str, &str)> = audit["entries"]
@@ -204,13 +212,10 @@ async fn the_audit_names_the_token_what_was_done_and_what_was_refused() {
     assert_eq!(told, [("founder", "done"), ("ci", "refused"), ("founder", "done")], "{audit}");
     let refused = &audit["entries"][1];
     assert!(refused["reason"].as_str().unwrap().contains("none"), "{refused}");
-    assert!(
-        refused["at"].as_str().unwrap().starts_with("1970-01-01T"),
-        "as the tests' log dates it: {refused}"
-    );
+    assert!(refused["at"].as_str().unwrap() > "2025-01-01T", "{refused}");
     let since = format!("/v1/audit?since={}&tail=1", refused["index"].as_u64().unwrap() - 1);
     let newest = client.admin("GET", &since, b"").await.json();
     assert_eq!(newest["entries"].as_array().unwrap().len(), 1);
     assert_eq!(newest["entries"][0], audit["entries"][2]);
-    assert_eq!(world.audit().len(), 3);
+    assert_eq!(world.audit().len(), entries + 3);
 }

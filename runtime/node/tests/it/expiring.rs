@@ -3,20 +3,18 @@
 use std::time::Duration;
 
 use serde_json::json;
-use shardloom::server::state::ShardState;
 use shardloom_objects::Write;
 use shardloom_objects::expiring::with_expiry;
 use shardloom_objects::expiry::{EXPIRY, of_value};
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::memory::Rows;
 use shardloom_objects::timers::{DUE, with_index};
-use shardloom_protocol::batch::{Change, WriteBatch};
+use shardloom_protocol::batch::Change;
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::sleep;
 
 use crate::client::{Client, key_of};
 use crate::guests::guest;
-use crate::views::commit;
 use crate::waiting::until;
 use crate::world::{SHARDS, World};
 
@@ -46,7 +44,7 @@ async fn kept(client: &Client, key: &str, row: &str, wanted: &str) {
 /// Rows of the server's own that the workload keeps on a key's shard.
 fn own_rows(world: &World, key: &str) -> usize {
     let state = world.state(shard_of_str(key, SHARDS));
-    let of = |kind: u8| state.scan("w", &[kind], Some(&[kind + 1]), usize::MAX, usize::MAX).unwrap().len();
+    let of = |kind: u8| state.rows("w", &[kind], &[kind + 1]).len();
     of(EXPIRY) + of(TIMERS) + of(DUE)
 }
 
@@ -71,7 +69,7 @@ async fn a_value_is_gone_after_its_time_unless_it_is_written_again() {
         assert_eq!(own_rows(&world, &key), 2 * 2 + 2);
         assert_eq!(client.admin("GET", "/v1/workloads/w/timers", b"").await.json()["timers"], json!([]));
         // Its next owner knows as well.
-        world.change(|view| commit(view, 1, [shard_of_str(&key, SHARDS)]));
+        world.hand_over(shard_of_str(&key, SHARDS), 1).await;
         assert_eq!(call(&client, &key, "kept", "gone").await, "-");
         assert_eq!(call(&client, &key, "kept", "far").await, "1");
     }
@@ -87,7 +85,7 @@ async fn values_of_a_key_that_nobody_calls_any_more_leave_nothing() {
     }
     let state = world.state(shard_of_str("a", SHARDS));
     until("nothing is left of them", || {
-        state.scan("w", &[0x10], Some(&[0x11]), 1, 0).unwrap().is_empty() && own_rows(&world, "a") == 0
+        state.rows("w", &[0x10], &[0x11]).is_empty() && own_rows(&world, "a") == 0
     })
     .await;
 }
@@ -104,14 +102,15 @@ async fn values_with_long_keys_that_expire_together_go_in_batches_that_the_log_t
         writes.push(Write { key: key.into(), value: Some("v".into()) });
     }
     let rows = with_index(&Rows::default(), with_expiry(&Rows::default(), writes).unwrap()).unwrap();
-    let changes = rows.into_iter().map(|Write { key, value }| Change { key, value }).collect();
-    let batch = WriteBatch { request: 0, workload: "w".to_owned(), changes, reply: None, idempotency: None };
-    state.write(&batch).await.unwrap();
+    let changes: Vec<Change> = rows.into_iter().map(|Write { key, value }| Change { key, value }).collect();
+    assert!(changes.iter().map(|change| change.key.len()).sum::<usize>() > 1 << 20, "more than one batch");
+    for part in changes.chunks(500) {
+        state.write("w", part.to_vec()).await;
+    }
     assert_eq!(call(&client, "a", "kept", &format!("{:01000}", 449)).await, "-");
-    assert!(batch.encoded_bytes() > 1 << 20, "their keys fill more than one batch");
     // An owner that begins looks for timers, and this one takes the further steps.
-    world.change(|view| commit(view, 0, [shard_of_str("a", SHARDS)]));
-    until("all are removed", || state.scan("w", &[0], Some(&[1]), 1, 0).unwrap().is_empty()).await;
+    world.hand_over(shard_of_str("a", SHARDS), 0).await;
+    until("all are removed", || state.rows("w", &[0], &[1]).is_empty()).await;
     until("nothing is left of them", || own_rows(&world, "a") == 0).await;
 }
 

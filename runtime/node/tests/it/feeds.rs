@@ -2,17 +2,14 @@
 
 use futures::FutureExt;
 use serde_json::json;
-use shardloom::server::limits::Limits;
-use shardloom::server::state::ShardState;
+use shardloom::config::limits::Limits;
 use shardloom_objects::feed::CALLS_KEPT;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::client::key_of;
-use crate::link::Link;
 use crate::live::{Follower, ask, call, deploy, room};
-use crate::views::commit;
 use crate::waiting::until;
-use crate::world::{SHARDS, World, patient};
+use crate::world::{Link, SHARDS, World, patient};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_gets_the_state_and_then_the_events_and_hints_of_its_topics() {
@@ -68,7 +65,7 @@ async fn a_feed_goes_on_after_lost_news_and_at_the_next_owner() {
     call(&client, &key, "add", "").await;
     follower.expect(&["added 2"]).await;
     world.link(1, Link::Up);
-    world.change(|view| commit(view, 2, [shard]));
+    world.hand_over(shard, 2).await;
     call(&client, &key, "add", "").await;
     follower.expect(&["added 3"]).await;
 }
@@ -170,7 +167,7 @@ async fn feeds_take_nothing_of_the_quota() {
         Follower::of(&world, 1, &neighbour, "").await.expect(&["state 0"]).await;
         call(&client, &key, "add", &"x".repeat(2_000)).await;
     }
-    assert!(world.state(shard).bytes("w") > 10_000);
+    assert!(world.state(shard).served().bytes("w") > 10_000);
     assert_eq!(ask(&client, &key, "get").await.text(), "5");
 }
 

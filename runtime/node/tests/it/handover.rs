@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use shardloom::config::limits::Limits;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use shardloom_sharding::route::Progress;
 
-use crate::client::key_of;
-use crate::link::Link;
-use crate::state::Memory;
-use crate::views::{commit, propose};
+use crate::client::{Reply, key_of};
 use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::world::{Link, SHARDS, World, hasty};
 
 fn shard(key: &str) -> ShardId {
     shard_of_str(key, SHARDS)
@@ -24,18 +22,18 @@ async fn a_queued_call_is_served_by_the_new_owner_after_the_commit() {
     let key = key_of(&world, 1);
     let moving = shard(&key);
     assert_eq!(world.client(0).call("word-count", &key, "add", b"7").await.text(), "7");
-    world.change(|view| propose(view, [moving]));
+    world.hold(1, [moving]);
     for taker in 0..3 {
         let client = world.client(taker);
         let waiting = client.call("word-count", &key, "add", b"");
         let (reply, ()) = tokio::join!(waiting, async {
             if taker == 0 {
                 until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
-                world.change(|view| commit(view, 2, [moving]));
+                world.hand_over(moving, 2).await;
             }
         });
         assert_eq!(reply.status, 200);
-        assert_eq!(reply.header("shardloom-node"), "0000000000000003");
+        assert_eq!(reply.header("shardloom-node"), world.id(2).as_str());
         assert_eq!(reply.text(), (taker + 8).to_string(), "the new owner goes on with the state");
     }
     until("the old owner has dropped its guest", || world.server(1).metrics.instances.get() == 0).await;
@@ -47,7 +45,7 @@ async fn other_shards_go_on_while_one_is_handed_over() {
     world.client(0).deploy("word-count").await;
     let (moving, other) = (key_of(&world, 0), "key-that-stays-7");
     assert_ne!(shard(&moving), shard(other));
-    world.change(|view| propose(view, [shard(&moving)]));
+    world.hold(0, [shard(&moving)]);
     assert_eq!(world.client(1).call("word-count", other, "add", b"").await.status, 200);
     let hurried = [("shardloom-timeout-ms", "60")];
     let reply = world.client(1).call_with("word-count", &moving, "", &hurried, b"").await;
@@ -57,20 +55,26 @@ async fn other_shards_go_on_while_one_is_handed_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reason_for_waiting_in_vain_is_told() {
-    let world = World::start(2).await;
+    let world = World::start_with(3, Limits::default(), hasty()).await;
     world.client(0).deploy("word-count").await;
-    let key = key_of(&world, 0);
+    let key = key_of(&world, 1);
     let hurried = [("shardloom-timeout-ms", "60")];
-    let unavailable = [(shard(&key), Progress::Unavailable)].into();
-    world.change(|view| view.unsettled = std::sync::Arc::new(unavailable));
+    // Its only replica is gone, and the other two nodes go on.
+    world.keep_alone(shard(&key), 1).await;
+    world.cut_off(1);
+    let is_given_up = || world.view(0).unsettled.get(&shard(&key)) == Some(&Progress::Unavailable);
+    until("the leader has given up on the shard", is_given_up).await;
     let reply = world.client(0).call_with("word-count", &key, "", &hurried, b"").await;
     reply.problem(503, "shard-unavailable", "no");
-    world.change(|view| (view.unsettled, view.leader) = (std::sync::Arc::default(), None));
-    world.lease(0, false);
-    for taker in 0..2 {
-        let reply = world.client(taker).call_with("word-count", &key, "", &hurried, b"").await;
-        reply.problem(503, "no-leader", "no");
-    }
+    until("the node that is cut off knows it", || {
+        world.view(1).leader.is_none() && !world.view(1).lease_live
+    })
+    .await;
+    let reply = world.client(1).call_with("word-count", &key, "", &hurried, b"").await;
+    reply.problem(503, "no-leader", "no");
+    let reply = world.client(1).admin("POST", "/v1/admin/tokens", b"").await;
+    assert_eq!(reply.problem(503, "no-leader", "no")["retryable"], true);
+    assert_eq!(reply.header("retry-after"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,18 +99,17 @@ async fn a_node_without_a_lease_runs_nothing_and_goes_on_when_it_has_one_again()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_ran_while_its_shard_was_taken_runs_again_where_the_shard_is_served() {
     let world = World::start(2).await;
-    world.client(0).deploy("faulty").await;
+    world.client(0).deploy("counter").await;
     let key = key_of(&world, 0);
-    for taker in 0..2 {
-        let client = world.client(taker);
-        let running = client.call("faulty", &key, "slow", b"");
-        let (reply, ()) = tokio::join!(running, async {
-            until("the call runs", || world.in_flight(0) == 1).await;
-            world.change(|view| propose(view, [shard(&key)]));
-            until("the call waits", || world.server(taker).metrics.calls_waiting.get() == 1).await;
-            world.change(|view| commit(view, 0, [shard(&key)]));
+    let state = world.state(shard(&key));
+    for (taker, next, total) in [(0, 1, "5"), (0, 0, "10"), (1, 0, "15")] {
+        let (client, go_on) = (world.client(taker), state.delay_next_write());
+        let (reply, ()) = tokio::join!(client.call("counter", &key, "add", b"5"), async {
+            until("the call is about to write", || state.is_delaying()).await;
+            world.hand_over(shard(&key), next).await;
+            drop(go_on);
         });
-        assert_eq!(reply.status, 200, "{}", reply.text());
+        assert_eq!((reply.status, reply.text()), (200, total));
     }
 }
 
@@ -206,9 +209,7 @@ async fn a_call_whose_writes_outlived_its_owner_is_answered_once_and_not_run_aga
             let owner = if taker == 0 { 1 } else { 2 };
             until("the call has written", || world.in_flight(owner) == 1 && state.writes() == taker + 1)
                 .await;
-            world.change(|view| propose(view, [shard(&key)]));
-            state.commit();
-            world.change(|view| commit(view, 2, [shard(&key)]));
+            world.hand_over(shard(&key), 2).await;
         });
         assert_eq!((reply.status, reply.text()), (200, total));
     }
@@ -231,47 +232,61 @@ async fn a_call_whose_reply_is_lost_on_the_way_is_answered_by_the_log() {
     assert_eq!(world.state(shard(&key)).writes(), 1);
 }
 
+/// A script that adds 5, and whose reply is too large for the log to keep.
+fn talkative() -> Vec<u8> {
+    format!("add sum 5{}", "\nget nothing".repeat(1_000)).into_bytes()
+}
+
+/// Makes a call whose first reply is lost on its way from node 1. The shard may forget it before it is asked
+/// again.
+async fn with_lost_reply(world: &World, key: &str, headers: &[(&str, &str)], memory: Memory) -> Reply {
+    let (state, client) = (world.state(shard(key)), world.client(0));
+    let script = if memory == Memory::NoReply { talkative() } else { b"add sum 5".to_vec() };
+    let (writes, go_on) = (state.writes(), state.delay_next_write());
+    world.link(1, Link::RepliesLost);
+    let (reply, ()) = tokio::join!(client.call_with("scripted", key, "", headers, &script), async {
+        until("an attempt is about to write", || state.is_delaying()).await;
+        world.link(1, Link::Cut);
+        drop(go_on);
+        until("it has written", || state.writes() > writes).await;
+        if memory == Memory::Nothing {
+            state.forget_calls().await;
+        }
+        world.link(1, Link::Up);
+    });
+    reply
+}
+
+/// What a shard remembers of a call that it has carried out.
+#[derive(Clone, Copy, PartialEq)]
+enum Memory {
+    NoReply,
+    Nothing,
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_whose_reply_is_gone_is_not_made_again_and_its_caller_is_told_so() {
     let world = World::start(2).await;
-    world.client(0).deploy("counter").await;
-    let key = key_of(&world, 1);
-    let (state, client) = (world.state(shard(&key)), world.client(0));
-    for (calls, memory, words) in [
-        (1, Memory::NoReplies, "was carried out, and its reply is lost"),
-        (2, Memory::Nothing, "nobody can tell"),
-    ] {
-        state.remember(Memory::Whole);
-        world.link(1, Link::RepliesLost);
-        let (reply, ()) = tokio::join!(client.call("counter", &key, "add", b"5"), async {
-            until("an attempt has written", || state.writes() == calls).await;
-            state.remember(memory);
-            world.link(1, Link::Up);
-        });
-        let problem = reply.problem(502, "owner-lost", "unknown");
+    let (client, key) = (world.client(0), key_of(&world, 1));
+    client.deploy("scripted").await;
+    for (memory, words) in
+        [(Memory::NoReply, "was carried out, and its reply is lost"), (Memory::Nothing, "nobody can tell")]
+    {
+        let problem = with_lost_reply(&world, &key, &[], memory).await.problem(502, "owner-lost", "unknown");
         assert_eq!(problem["retryable"], false);
         assert!(problem["detail"].as_str().unwrap().contains(words), "{problem}");
     }
-    state.remember(Memory::Whole);
-    assert_eq!(client.call("counter", &key, "get", b"").await.text(), "10");
+    assert_eq!(client.call("scripted", &key, "", b"get sum").await.text(), "10\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn under_an_idempotency_key_a_reply_outlives_what_the_shard_remembers() {
     let world = World::start(2).await;
-    world.client(0).deploy("counter").await;
     let key = key_of(&world, 1);
-    let (state, client) = (world.state(shard(&key)), world.client(0));
-    for (calls, memory, name) in [(1, Memory::NoReplies, "one"), (2, Memory::Nothing, "two")] {
-        state.remember(Memory::Whole);
-        world.link(1, Link::RepliesLost);
-        let named = [("idempotency-key", name)];
-        let (reply, ()) = tokio::join!(client.call_with("counter", &key, "add", &named, b"5"), async {
-            until("an attempt has written", || state.writes() == calls).await;
-            state.remember(memory);
-            world.link(1, Link::Up);
-        });
-        assert_eq!((reply.status, reply.text()), (200, (calls * 5).to_string().as_str()));
+    world.client(0).deploy("scripted").await;
+    for (memory, total) in [(Memory::NoReply, "5"), (Memory::Nothing, "10")] {
+        let reply = with_lost_reply(&world, &key, &[("idempotency-key", total)], memory).await;
+        assert_eq!((reply.status, reply.text().lines().next()), (200, Some(total)));
     }
 }
 
@@ -298,11 +313,11 @@ async fn a_call_that_hangs_at_a_former_owner_is_given_up_soon_after_the_commit()
     let started = std::time::Instant::now();
     let (reply, ()) = tokio::join!(client.call("faulty", &key, "ok", b""), async {
         until("the call is forwarded", || world.server(0).metrics.calls_forwarded.get() == 1).await;
-        world.change(|view| commit(view, 2, [shard(&key)]));
+        world.hand_over(shard(&key), 2).await;
     });
-    assert_eq!((reply.status, reply.header("shardloom-node")), (200, "0000000000000003"));
+    assert_eq!((reply.status, reply.header("shardloom-node")), (200, world.id(2).as_str()));
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
-    assert_eq!(client.call("faulty", &key, "ok", b"").await.header("shardloom-node"), "0000000000000003");
+    assert_eq!(client.call("faulty", &key, "ok", b"").await.header("shardloom-node"), world.id(2).as_str());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -326,13 +341,14 @@ async fn a_router_that_is_behind_is_told_and_waits_until_it_knows() {
     let world = World::start(3).await;
     world.client(0).deploy("word-count").await;
     let key = key_of(&world, 1);
-    world.change_but_for(&[0], |view| commit(view, 2, [shard(&key)]));
+    world.late(&[0]);
+    world.hand_over(shard(&key), 2).await;
     let client = world.client(0);
     let (reply, ()) = tokio::join!(client.call("word-count", &key, "add", b""), async {
         until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
-        world.change(|_| ());
+        world.late(&[]);
     });
-    assert_eq!((reply.text(), reply.header("shardloom-node")), ("1", "0000000000000003"));
+    assert_eq!((reply.text(), reply.header("shardloom-node")), ("1", world.id(2).as_str()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -340,28 +356,27 @@ async fn an_owner_that_is_behind_waits_for_the_epoch_that_the_router_knows() {
     let world = World::start(3).await;
     world.client(0).deploy("word-count").await;
     let key = key_of(&world, 1);
-    world.change_but_for(&[2], |view| commit(view, 2, [shard(&key)]));
+    world.late(&[2]);
+    world.hand_over(shard(&key), 2).await;
+    until("the router knows", || world.view(0).map.owner(shard(&key)) == Some(world.handle(2).me())).await;
     let client = world.client(0);
     let (reply, ()) = tokio::join!(client.call("word-count", &key, "add", b""), async {
         until("it is forwarded", || world.server(0).metrics.calls_forwarded.get() == 1).await;
-        world.change(|_| ());
+        world.late(&[]);
     });
-    assert_eq!((reply.text(), reply.header("shardloom-node")), ("1", "0000000000000003"));
+    assert_eq!((reply.text(), reply.header("shardloom-node")), ("1", world.id(2).as_str()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_for_a_silent_owner_waits_for_the_next_one() {
-    let world = World::start(3).await;
+    let world = World::start_with(3, Limits::default(), hasty()).await;
     world.client(0).deploy("word-count").await;
     let key = key_of(&world, 1);
-    world.link(1, Link::Mute);
-    world.change(|view| view.members.values_mut().nth(1).unwrap().live = false);
-    let client = world.client(0);
-    let (reply, ()) = tokio::join!(client.call("word-count", &key, "add", b""), async {
-        until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
-        world.change(|view| commit(view, 2, [shard(&key)]));
-    });
-    assert_eq!((reply.text(), reply.header("shardloom-node")), ("1", "0000000000000003"));
+    world.cut_off(1);
+    until("the owner is silent", || !world.view(0).is_live(world.handle(1).me())).await;
+    let reply = world.client(0).call("word-count", &key, "add", b"").await;
+    assert_eq!(reply.text(), "1");
+    assert_ne!(reply.header("shardloom-node"), world.id(1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -369,11 +384,11 @@ async fn a_call_that_has_not_run_is_carried_out_however_many_others_the_shard_ha
     let world = World::start(2).await;
     let (client, key) = (world.client(0), key_of(&world, 1));
     client.deploy("counter").await;
-    world.change(|view| propose(view, [shard(&key)]));
+    world.hold(1, [shard(&key)]);
     let (reply, ()) = tokio::join!(client.call("counter", &key, "add", b"5"), async {
         until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
-        world.state(shard(&key)).remember(Memory::Since(std::time::SystemTime::now()));
-        world.change(|view| commit(view, 1, [shard(&key)]));
+        world.state(shard(&key)).forget_calls().await;
+        world.hand_over(shard(&key), 1).await;
     });
     assert_eq!((reply.status, reply.text()), (200, "5"));
 }
@@ -386,13 +401,9 @@ async fn a_guest_ends_with_its_epoch_and_its_call_waits_for_the_next_owner() {
     let owner = &world.server(1).metrics;
     let moved = async {
         until("the guest runs", || owner.instances.get() == 1).await;
-        world.change(|view| propose(view, [shard(&key)]));
-        until("the call waits", || {
-            // Again and again: unlike a real state, this one shows the next epoch to whoever asks late.
-            world.state(shard(&key)).end_epoch();
-            world.server(0).metrics.calls_waiting.get() == 1
-        })
-        .await;
+        world.hold(0, [shard(&key)]);
+        world.hand_over(shard(&key), 0).await;
+        until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
     };
     tokio::select! {
         reply = client.call_with("scripted", &key, "", &[("shardloom-timeout-ms", "60000")], b"loop") => {

@@ -1,14 +1,16 @@
 //! Where a site lives, what its component hears of the way to it, and what browsers may ask.
 
 use serde_json::{Value, json};
-use shardloom::server::config::HttpConfig;
+use shardloom::config::HttpConfig;
+use shardloom_control::ControlCommand;
+use shardloom_control::operations::UpdateMember;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::access::create;
 use crate::client::{Client, Reply, key_of};
 use crate::guests::guest;
-use crate::world::World;
+use crate::world::{Setup, World};
 
 async fn put(client: &Client, (name, component): (&str, &str), besides: Value) -> Reply {
     let mut manifest = json!({ "component": client.upload(&guest(component)).await });
@@ -127,7 +129,10 @@ async fn no_workload_answers_where_a_node_does() {
     let health = || async { client.send("GET", "/healthz", &[("host", "shop.example")], b"").await };
     assert_ne!(health().await.text(), "ok\n");
     // Also where the node has come later.
-    world.change(|view| view.members.values_mut().last().unwrap().http = "Shop.example:7080".into());
+    let mut member =
+        world.handle(1).applied().read().control.as_ref().unwrap().members[&world.handle(1).me()].clone();
+    member.addresses.http = "Shop.example:7080".into();
+    world.write(ControlCommand::UpdateMember(UpdateMember { member })).await;
     assert_eq!(health().await.text(), "ok\n");
     let refused = put(&client, ("site", "web-faulty"), named("shop.example")).await;
     assert!(refused.problem(409, "refused", "no")["detail"].to_string().contains("is reached"));
@@ -136,7 +141,11 @@ async fn no_workload_answers_where_a_node_does() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_of_the_origins_that_are_set_may_call_and_read_the_description() {
     let origins = vec!["https://a.example".to_owned()];
-    let world = World::start_as(HttpConfig { origins, ..HttpConfig::default() }).await;
+    let world = World::start_as(
+        1,
+        Setup { http: Some(HttpConfig { origins, ..HttpConfig::default() }), ..Setup::default() },
+    )
+    .await;
     let client = world.client(0);
     client.deploy("counter").await;
     let from = |origin| [("origin", origin), ("access-control-request-method", "POST")];

@@ -15,7 +15,7 @@ use hyper::client::conn::http2;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use shardloom::server::limits::Limits;
+use shardloom::config::limits::Limits;
 use shardloom_sharding::key::shard_of_str;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -38,7 +38,8 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Owned {
     }
 }
 
-/// A connection, which ends when the tasks are dropped. Of each reply no more than a few frames come before they are read.
+/// A connection, which ends when the tasks are dropped. Of each reply no more than a few frames come before
+/// they are read.
 async fn connect(world: &World) -> (http2::SendRequest<Body>, JoinSet<()>) {
     let stream = TcpStream::connect(world.address(0)).await.unwrap();
     let mut builder = http2::Builder::new(Owned::default());

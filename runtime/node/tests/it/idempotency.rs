@@ -4,7 +4,6 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::client::{Reply, key_of};
-use crate::views::commit;
 use crate::world::{SHARDS, World};
 
 fn replayed(reply: &Reply) -> bool {
@@ -26,7 +25,7 @@ async fn a_retry_gets_the_first_reply_whoever_owns_the_shard_by_then() {
     world.client(0).call("counter", &key, "add", b"1").await;
     for taker in 0..3 {
         if taker == 2 {
-            world.change(|view| commit(view, 2, [shard(&key)]));
+            world.hand_over(shard(&key), 2).await;
         }
         let again = world.client(taker).call_with("counter", &key, "add", &named, b"5").await;
         assert_eq!((again.text(), replayed(&again)), ("5", true));

@@ -1,16 +1,13 @@
-//! Values that the database does not take in one piece, and calls that change more than one entry of the log holds.
+//! Values that the database does not take in one piece, and calls that change more than one entry of the log
+//! holds.
 
 use serde_json::json;
-use shardloom::server::state::ShardState;
-use shardloom_control::Level;
 use shardloom_objects::expiry::EXPIRY;
-use shardloom_objects::rows::Kind;
-use shardloom_protocol::batch::{Change, WriteBatch};
+use shardloom_protocol::batch::Change;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::client::{Client, key_of};
 use crate::guests::guest;
-use crate::views::commit;
 use crate::world::{SHARDS, World};
 
 async fn deploy(client: &Client, guest_name: &str, scope: &str) {
@@ -28,7 +25,7 @@ async fn call(client: &Client, key: &str, method: &str, body: &[u8]) -> Vec<u8> 
 /// Rows of the server's own that the workload keeps on a key's shard.
 fn own_rows(world: &World, key: &str) -> usize {
     let state = world.state(shard_of_str(key, SHARDS));
-    state.scan("w", &[EXPIRY], Some(&[EXPIRY + 1]), usize::MAX, usize::MAX).unwrap().len()
+    state.rows("w", &[EXPIRY], &[EXPIRY + 1]).len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,7 +44,7 @@ async fn a_value_of_8_mib_comes_back_and_leaves_nothing_when_it_goes() {
         call(&client, &key, "put", &largest).await;
         assert_eq!(own_rows(&world, &key), 171 + 1, "its parts, and their name");
         // The next owner has it as well.
-        world.change(|view| commit(view, 1, [shard_of_str(&key, SHARDS)]));
+        world.hand_over(shard_of_str(&key, SHARDS), 1).await;
         assert!(call(&client, &key, "get", b"").await == largest);
         call(&client, &key, "delete", b"").await;
         assert_eq!(own_rows(&world, &key), 0);
@@ -80,22 +77,6 @@ async fn a_call_may_change_16_mib_and_reads_them_in_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_a_member_is_older_a_call_writes_as_much_as_it_always_could() {
-    let world = World::start(1).await;
-    let client = world.client(0);
-    deploy(&client, "scripted", "shard").await;
-    world.change(|view| view.formats = Level(Kind::BesideValue.level() - 1));
-    let rows =
-        |count: usize| (0..count).map(|row| format!("set-bytes row-{row} 40000\n")).collect::<String>();
-    call(&client, "a", "", rows(25).as_bytes()).await;
-    for more in [rows(27), "set-bytes row 50000".to_owned()] {
-        let reply = client.call("w", "a", "", more.as_bytes()).await;
-        assert!(reply.text().contains("until all members run this version"), "{}", reply.text());
-    }
-    assert_eq!(own_rows(&world, "a"), 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn parts_whose_writer_has_lost_the_shard_go_before_the_next_call() {
     let world = World::start(2).await;
     let client = world.client(0);
@@ -109,10 +90,9 @@ async fn parts_whose_writer_has_lost_the_shard_go_before_the_next_call() {
         value: Some(value.into()),
     };
     let changes = vec![row(4, &[], &[0, 2]), row(2, &[0, 0], b"the first part")];
-    let batch = WriteBatch { request: 0, workload: "w".into(), changes, reply: None, idempotency: None };
-    world.state(shard).write(&batch).await.unwrap();
+    world.state(shard).write("w", changes).await;
     assert_eq!(own_rows(&world, &key), 2);
-    world.change(|view| commit(view, 1, [shard]));
+    world.hand_over(shard, 1).await;
     assert_eq!(call(&client, &key, "get", b"").await, b"before");
     assert_eq!(own_rows(&world, &key), 0);
 }

@@ -1,4 +1,5 @@
-//! The server over real sockets: several nodes' servers in one process, joined by a fabric of the tests, real guests, a real client.
+//! Whole nodes in one process, and real clients: real clusters, disks, sockets and guests, with faults at
+//! the moments that a test chooses.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -18,7 +19,6 @@ mod hosting;
 mod http2;
 mod idempotency;
 mod large_values;
-mod link;
 mod live;
 mod objects;
 mod people;
@@ -30,14 +30,11 @@ mod secrets;
 mod settings;
 mod shard_functions;
 mod sockets;
-mod state;
 mod streaming;
 mod timers;
 mod traces;
 mod undeploying;
-mod under_way;
 mod versions;
-mod views;
 mod waiting;
 mod web;
 mod weigher;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use shardloom::server::state::ShardState;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;
@@ -11,10 +10,8 @@ use tokio::time::timeout;
 
 use crate::client::{Client, Reply, key_of};
 use crate::guests::guest;
-use crate::state::TestState;
-use crate::views::commit;
 use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::world::{SHARDS, Shard, World};
 
 /// Keys that are all on one shard: more than a tenant has neighbours by chance.
 const TENANTS: usize = 47;
@@ -226,8 +223,8 @@ async fn objects_on_all_shards_share_the_instances_of_a_node() {
 }
 
 /// Rows of the server itself in a workload's part of a shard's state, whose keys begin with this byte.
-fn own_rows(state: &TestState, kind: u8) -> usize {
-    state.scan("w", &[kind], Some(&[kind + 1]), usize::MAX, usize::MAX).unwrap().len()
+fn own_rows(state: &Shard, kind: u8) -> usize {
+    state.rows("w", &[kind], &[kind + 1]).len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -324,7 +321,7 @@ async fn kept_replies_take_nothing_of_the_quota_at_this_owner_or_the_next() {
     for owner in [1, 0] {
         let tried = script(&client, key, "set-bytes v 1000\nset-bytes v 900\ndelete v").await;
         assert_eq!(tried, "quota-exceeded\nok\nok");
-        world.change(|view| commit(view, owner, [ShardId(0)]));
+        world.hand_over(ShardId(0), owner).await;
     }
 }
 

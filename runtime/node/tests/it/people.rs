@@ -1,4 +1,5 @@
-//! The address for people, by its name on the port for clients. Its own port is tried with a browser, in `tests/page`.
+//! The address for people, by its name on the port for clients. Its own port is tried with a browser, in
+//! `tests/page`.
 
 use serde_json::json;
 

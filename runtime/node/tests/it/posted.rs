@@ -1,16 +1,14 @@
 //! Messages: calls that other keys carry out once, in order.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use shardloom::server::messages::troubles::own_held;
-use shardloom::server::state::ShardState;
+use shardloom::objects::messages::troubles::own_held;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{Arrived, Channel, GIVEN_UP, RETAINED, Sent, WAITING, decode, encode, row};
 use shardloom_objects::timers::DUE;
-use shardloom_protocol::batch::{Change, WriteBatch};
+use shardloom_protocol::batch::Change;
 use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::key::shard_of_str;
 use shardloom_sharding::messages::MessageName;
@@ -19,7 +17,6 @@ use tokio::task::JoinSet;
 
 use crate::client::{Client, key_of};
 use crate::guests::guest;
-use crate::views::{commit, propose};
 use crate::waiting::until;
 use crate::world::{SHARDS, World};
 
@@ -63,8 +60,8 @@ async fn warns(client: &Client, words: &str) {
 
 /// Rows of one kind that a workload keeps on all shards.
 fn rows(world: &World, workload: &str, kind: u8) -> usize {
-    let of = |shard| world.state(shard).scan(workload, &[kind], Some(&[kind + 1]), usize::MAX, usize::MAX);
-    (0..SHARDS).map(|shard| of(ShardId(shard)).unwrap().len()).sum()
+    let of = |shard| world.state(shard).rows(workload, &[kind], &[kind + 1]);
+    (0..SHARDS).map(|shard| of(ShardId(shard)).len()).sum()
 }
 
 async fn listed(client: &Client, query: &str) -> Vec<Value> {
@@ -154,14 +151,12 @@ async fn messages_for_what_is_undeployed_wait_until_it_is_back() {
     let [from, to] = [shard_of_str("a", SHARDS), shard_of_str("x", SHARDS)];
     assert_ne!(from, to);
     // It cannot arrive at first, and then there is nobody for it.
-    world.change(|view| propose(view, [to]));
+    world.hold(0, [to]);
     assert_eq!(call(&client, "a", "send", "other x note 1").await, "sent");
-    let other = Mutex::new(None);
-    world.change(|view| *other.lock().unwrap() = view.workloads.remove("other"));
-    world.change(|view| commit(view, 0, [to]));
+    assert_eq!(client.admin("DELETE", "/v1/workloads/other", b"").await.status, 200);
+    world.hold(0, []);
     warns(&client, "messages wait for other").await;
-    let other = other.into_inner().unwrap().unwrap();
-    world.change(|view| drop(view.workloads.insert("other".to_owned(), other)));
+    assert_eq!(deploy(&client, "other", "object", &[]).await, 200);
     answers(&client, ("other", "x"), "notes", "1\n").await;
 }
 
@@ -179,8 +174,8 @@ async fn messages_that_a_restore_has_brought_are_delivered_once_their_workload_i
     let end = format!("/v1/admin/restore/end?restore={}", begun.json()["restore"]);
     assert_eq!(client.admin("POST", &end, b"").await.status, 200);
     assert_ne!(world.view(0).origin_of("w"), 0);
-    // Rows of a backup are written while nothing is deployed, and no call of this cluster has sent them. What had arrived when the
-    // backup was made may be missing at the receiver.
+    // Rows of a backup are written while nothing is deployed, and no call of this cluster has sent them. What
+    // had arrived when the backup was made may be missing at the receiver.
     let channel = Channel { workload: "w", shard: shard_of_str("x", SHARDS), origin: 0 };
     let row = |number: u32, kind: u8| {
         let row = channel.row(MessageName::new(AllRules, Epoch(1), Position(1), number));
@@ -190,8 +185,7 @@ async fn messages_that_a_restore_has_brought_are_delivered_once_their_workload_i
     };
     let changes = vec![row(1, RETAINED), row(2, OUTBOX), row(3, OUTBOX)];
     let workload = world.view(0).erasures.namespace("w").into_owned();
-    let batch = WriteBatch { request: 0, workload, changes, reply: None, idempotency: None };
-    world.state(shard_of_str("a", SHARDS)).write(&batch).await.unwrap();
+    world.state(shard_of_str("a", SHARDS)).write(&workload, changes).await;
     let manifest = json!({ "component": component, "state_scope": "object" }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.as_bytes()).await.status, 200);
     answers(&client, ("w", "x"), "notes", "1\n2\n3\n").await;
@@ -321,7 +315,7 @@ async fn messages_go_with_their_shards_and_stand_still_while_the_workload_is_pau
     call(&client, &keys[1], "chain", &format!("{} 30", keys[0])).await;
     until("they have arrived", || rows(&world, "w", WAITING) == 30).await;
     let moving = shard_of_str(&keys[0], SHARDS);
-    world.change(|view| commit(view, 1, [moving]));
+    world.hand_over(moving, 1).await;
     assert_eq!(client.admin("POST", "/v1/workloads/w/resume", b"").await.status, 200);
     let lines: String = (1..=30).map(|line| format!("{line}\n")).collect();
     answers(&client, ("w", &keys[0]), "notes", &lines).await;
@@ -449,14 +443,7 @@ async fn rows_that_cannot_be_read_hold_up_no_other_message_and_are_told() {
     answers(&client, ("w", "x"), "notes", "first\n").await;
     let changes =
         [sent, row(WAITING, "x", 0)].map(|key| Change { key, value: Some(Bytes::from_static(b"\x09")) });
-    let batch = WriteBatch {
-        request: 0,
-        workload: "w".into(),
-        changes: changes.into(),
-        reply: None,
-        idempotency: None,
-    };
-    world.state(channel.shard).write(&batch).await.unwrap();
+    world.state(channel.shard).write("w", changes.into()).await;
     call(&client, "x", "send", "- x note second").await;
     answers(&client, ("w", "x"), "notes", "first\nsecond\n").await;
     warns(&client, "a message is of a newer build; the others go on").await;
@@ -476,8 +463,7 @@ async fn each_message_that_has_not_run_says_what_it_waits_for() {
         listed(&client, query).await.iter().map(|found| found["waits_for"].clone()).collect::<Value>()
     };
     let is_tried = |(_, row): &(Bytes, Bytes)| decode::<Arrived>(row).unwrap().trouble.is_some();
-    let waiting =
-        || world.state(shard_of_str("x", SHARDS)).scan("w", &[WAITING], Some(&[GIVEN_UP]), 1, 0).unwrap();
+    let waiting = || world.state(shard_of_str("x", SHARDS)).rows("w", &[WAITING], &[GIVEN_UP]);
     until("the second has failed", || waiting().iter().any(is_tried)).await;
     assert_eq!(
         (waits("").await, waits("given_up=true").await),

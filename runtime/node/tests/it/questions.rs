@@ -2,9 +2,7 @@
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use shardloom::server::limits::Limits;
-use shardloom_control::Level;
-use shardloom_objects::rows::LIVE_SINCE;
+use shardloom::config::limits::Limits;
 
 use crate::client::key_of;
 use crate::live::{ask, call, deploy, room};
@@ -133,12 +131,4 @@ async fn all_objects_are_asked_by_an_admin_and_shards_without_an_answer_are_name
     assert!(format!("{:?}", world.audit()).contains("ask the objects of w"));
     world.hold(0, [shard]);
     assert_eq!(lines("prefix=none").await, [json!({ "asked": 0, "unanswered_shards": [shard.0] })]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_asked_while_an_older_build_may_own_the_shard() {
-    let (world, key, _) = room().await;
-    world.change(|view| view.formats = Level(LIVE_SINCE - 1));
-    let refused = ask(&world.client(1), &key, "get").await;
-    assert!(refused.status == 409 && refused.text().contains("level 9"), "{}", refused.text());
 }

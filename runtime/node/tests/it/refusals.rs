@@ -1,7 +1,8 @@
-//! What stands in the headers when a node refuses: what is wrong with a token, where the login is, and whose pages may read it.
+//! What stands in the headers when a node refuses: what is wrong with a token, where the login is, and whose
+//! pages may read it.
 
 use serde_json::{Value, json};
-use shardloom::server::config::HttpConfig;
+use shardloom::config::HttpConfig;
 
 use crate::access::create;
 use crate::client::{Client, Reply};

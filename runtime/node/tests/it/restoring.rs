@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use shardloom::server::state::ShardState;
 use shardloom_protocol::kept::{KeptName, KeptVersion, KeptWorkload};
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 use shardloom_sharding::ids::ShardId;
@@ -35,7 +34,7 @@ async fn restore(world: &World) {
 }
 
 fn keeps(world: &World) -> bool {
-    world.state(SHARD).get("gone", b"X").unwrap().is_some()
+    world.state(SHARD).served().get("gone", b"X").unwrap().is_some()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,14 +56,7 @@ async fn a_shard_whose_rows_are_gone_is_restored_again() {
     for _ in 0..2 {
         restore(&world).await;
         let change = shardloom_protocol::batch::Change { key: Bytes::from_static(b"X"), value: None };
-        let batch = shardloom_protocol::batch::WriteBatch {
-            request: 0,
-            workload: "gone".into(),
-            changes: vec![change],
-            reply: None,
-            idempotency: None,
-        };
-        world.state(SHARD).write(&batch).await.unwrap();
+        world.state(SHARD).write("gone", vec![change]).await;
     }
 }
 

@@ -11,9 +11,8 @@ use shardloom_sharding::ids::ShardId;
 
 use crate::client::{Client, Reply};
 use crate::guests::guest;
-use crate::link::Link;
 use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::world::{Link, SHARDS, World};
 
 /// The shard function that is asked for; none for the built-in one.
 async fn deploy(client: &Client, name: &str, handler: &str, function: Option<&str>) -> Reply {
@@ -124,7 +123,7 @@ async fn a_call_that_writes_for_a_name_takes_back_that_its_keys_may_move() {
     assert_eq!(deploy(&client, "w", "word-count", None).await.status, 200);
     // As a deploy does before it asks who has state, and then its node dies.
     let movable = SetMovable { name: "w".into(), movable: true };
-    world.write(ControlCommand::SetMovable(movable));
+    world.write(ControlCommand::SetMovable(movable)).await;
     assert!(world.view(1).movable.contains("w"));
     assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "0");
     assert!(world.view(1).movable.contains("w"), "to read changes nothing");
@@ -190,8 +189,8 @@ fn code(world: &World, node: usize, digest: &str) -> PathBuf {
     files.into_iter().find(named).unwrap()
 }
 
-/// Puts, on one node's disk, the code of one component in the place of another's, as a fault might that no checksum finds: the file says that it is of the
-/// component, and its sum is right.
+/// Puts, on one node's disk, the code of one component in the place of another's, as a fault might that no
+/// checksum finds: the file says that it is of the component, and its sum is right.
 fn damage(world: &World, node: usize, digest: &str, by: &str) {
     // Magic and version, the sum of the rest, the length of the label, the label, the code.
     const SUM_AT: usize = 12;
@@ -223,7 +222,8 @@ async fn a_node_that_answers_differently_stops_the_deploy_and_is_named_with_the_
     let manifest = json!({ "component": component, "shard_function": function });
     let refused = put(&client, "w", &manifest).await.problem(409, "refused", "no");
     let detail = refused["detail"].as_str().unwrap();
-    for part in ["for the key", "node 0000000000000001 says shard", "node 0000000000000002 says shard"] {
+    let says = |node| format!("node {} says shard", world.id(node));
+    for part in ["for the key", &says(0), &says(1)] {
         assert!(detail.contains(part), "{detail}");
     }
     assert_eq!(client.admin("GET", "/v1/workloads", b"").await.json(), json!([]));
@@ -253,7 +253,10 @@ async fn a_node_that_comes_to_answer_differently_is_found_out_by_the_owner_of_th
         let reply = world.client(1).call("w", &key, "add", b"1").await;
         if reply.status == 500 {
             let problem = reply.problem(500, "shard-function-failed", "no");
-            assert!(problem["detail"].as_str().unwrap().contains("on node 0000000000000001"), "{problem}");
+            assert!(
+                problem["detail"].as_str().unwrap().contains(&format!("on node {}", world.id(0))),
+                "{problem}"
+            );
             disagreed += 1;
         }
     }

@@ -8,7 +8,6 @@ use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::live::{Follower, WAIT_MAX, call, deploy, room};
-use crate::views::commit;
 use crate::world::{ADMIN_TOKEN, World};
 
 struct Socket(WebSocketStream<TcpStream>);
@@ -68,7 +67,7 @@ async fn messages_are_calls_in_their_order_also_while_the_shard_moves() {
             [number.to_string(), format!("{number} m{number}")]
         );
         if number == 10 {
-            world.change(|view| commit(view, 2, [shard]));
+            world.hand_over(shard, 2).await;
         }
     }
     talker.say(&"x".repeat(50 << 10)).await;

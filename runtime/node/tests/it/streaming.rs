@@ -1,18 +1,15 @@
 //! Components of wasi:http whose bodies are passed on as they come.
 
 use serde_json::{Value, json};
-use shardloom::server::calls::passing::SINCE;
-use shardloom::server::limits::{Limits, Timings};
-use shardloom_control::Level;
+use shardloom::config::limits::Limits;
 use shardloom_sharding::key::shard_of_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::client::{Client, Reply, key_of};
 use crate::guests::guest;
-use crate::views::{commit, propose};
 use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::world::{SHARDS, World, patient};
 
 /// Uploads `web-stream` and deploys it with this said of HTTP.
 async fn put(client: &Client, http: Value) -> Reply {
@@ -36,7 +33,7 @@ async fn every_node_passes_both_bodies_on_to_the_owner_and_back() {
             let client = world.client(taker);
             let counted = client.send("POST", "/w/web-stream/count", &headers, &large).await;
             assert_eq!((counted.status, counted.text()), (200, large.len().to_string().as_str()));
-            assert_eq!(counted.header("shardloom-node"), format!("{:016x}", owner + 1));
+            assert_eq!(counted.header("shardloom-node"), world.id(owner));
             let made = client.send("GET", "/w/web-stream/bytes?20000000", &headers, b"").await;
             assert_eq!((made.status, made.body.len()), (200, 20_000_000));
             let nothing = client.send("GET", "/w/web-stream/bytes?0", &headers, b"").await;
@@ -51,7 +48,7 @@ async fn every_node_passes_both_bodies_on_to_the_owner_and_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_that_goes_away_ends_the_guest_on_another_node() {
     // One whose upload is waited for is missed at the deadline alone.
-    let world = World::start_with(2, Limits::default(), Timings::default()).await;
+    let world = World::start_with(2, Limits::default(), patient()).await;
     assert_eq!(put(&world.client(0), streamed()).await.status, 200);
     let key = key_of(&world, 1);
     for asked in ["POST /w/web-stream/count", "GET /w/web-stream/bytes?4000000000"] {
@@ -61,33 +58,6 @@ async fn a_caller_that_goes_away_ends_the_guest_on_another_node() {
         until("the guest runs", || world.server(1).metrics.instances.get() == 1).await;
         drop(caller);
         until("the guest has ended", || world.server(1).metrics.instances.get() == 0).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn while_a_member_is_older_the_owner_answers_and_every_other_node_sends_the_caller_there() {
-    let world = World::start(3).await;
-    assert_eq!(put(&world.client(0), streamed()).await.status, 200);
-    world.change(|view| view.formats = Level(SINCE.0 - 1));
-    for owner in 0..3 {
-        let key = key_of(&world, owner);
-        let headers = [("x-key", key.as_str())];
-        for taker in 0..3 {
-            let path = "/w/web-stream/count?a=b%20c";
-            let reply = world.client(taker).send("POST", path, &headers, b"12345").await;
-            if taker == owner {
-                assert_eq!((reply.status, reply.text()), (200, "5"));
-                assert_eq!(reply.header("shardloom-node"), format!("{:016x}", owner + 1));
-            } else {
-                let view = world.view(taker);
-                let node = view.map.owner(shard_of_str(&key, SHARDS)).unwrap();
-                let address = &view.members[&node].http;
-                assert_eq!((reply.status, reply.text()), (307, ""));
-                assert_eq!(reply.header("location"), format!("http://{address}{path}"));
-            }
-        }
-        let kept = world.client(owner).send("GET", "/w/web-stream/kept", &headers, b"").await;
-        assert_eq!(kept.text(), "count=5\n");
     }
 }
 
@@ -128,23 +98,29 @@ async fn a_call_whose_shard_moves_before_the_head_fails_and_is_not_made_again() 
     assert_eq!(put(&world.client(0), streamed()).await.status, 200);
     let key = key_of(&world, 0);
     let moving = shard_of_str(&key, SHARDS);
-    let mut caller = TcpStream::connect(world.address(0)).await.unwrap();
-    let half = format!(
-        "POST /w/web-stream/count HTTP/1.1\r\nhost: x\r\nx-key: {key}\r\ncontent-length: 10\r\nconnection: close\r\n\r\n12345"
-    );
-    caller.write_all(half.as_bytes()).await.unwrap();
-    until("the guest reads", || world.server(0).metrics.instances.get() == 1).await;
-    world.change(|view| propose(view, [moving]));
-    world.change(|view| commit(view, 1, [moving]));
-    caller.write_all(b"67890").await.unwrap();
-    let mut said = String::new();
-    caller.read_to_string(&mut said).await.unwrap();
-    // The guest has written, and nobody can tell from here what became of that.
-    assert!(said.starts_with("HTTP/1.1 502 ") && said.contains("\"executed\":\"unknown\""), "{said}");
-    assert!(said.contains("owner-lost"), "{said}");
-    until("the guest has ended", || world.server(0).metrics.instances.get() == 0).await;
-    let kept = world.client(1).send("GET", "/w/web-stream/kept", &[("x-key", &key)], b"").await;
-    assert!(["", "count=10\n"].contains(&kept.text()), "all of it or nothing: {kept:?}");
+    for (has_written, status, executed, kept) in
+        [(false, 503, "rolled-back", ""), (true, 502, "unknown", "count=10\n")]
+    {
+        let mut caller = TcpStream::connect(world.address(0)).await.unwrap();
+        let head =
+            format!("POST /w/web-stream/count HTTP/1.1\r\nhost: x\r\nx-key: {key}\r\nconnection: close");
+        caller.write_all(format!("{head}\r\ncontent-length: 10\r\n\r\n12345").as_bytes()).await.unwrap();
+        until("the guest reads", || world.server(0).metrics.instances.get() == 1).await;
+        if has_written {
+            world.state(moving).hold();
+            caller.write_all(b"67890").await.unwrap();
+            until("the guest has written", || world.state(moving).writes() == 1).await;
+        }
+        world.hand_over(moving, 1).await;
+        let mut said = String::new();
+        caller.read_to_string(&mut said).await.unwrap();
+        assert!(said.starts_with(&format!("HTTP/1.1 {status} ")), "{said}");
+        assert!(said.contains(&format!("\"executed\":\"{executed}\"")), "{said}");
+        until("the guest has ended", || world.server(0).metrics.instances.get() == 0).await;
+        let found = world.client(1).send("GET", "/w/web-stream/kept", &[("x-key", &key)], b"").await;
+        assert!(["", kept].contains(&found.text()), "all of it or nothing: {found:?}");
+        world.hand_over(moving, 0).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

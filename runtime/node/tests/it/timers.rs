@@ -3,23 +3,23 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use shardloom::server::state::ShardState;
 use shardloom_control::ControlCommand;
+use shardloom_control::operations::{DeployWorkload, SetPaused};
 use shardloom_control::restores::RestoreChange;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DUE, GIVEN_UP};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;
 
 use crate::client::{Client, key_of};
 use crate::guests::guest;
-use crate::views::commit;
 use crate::waiting::until;
-use crate::world::{SHARDS, World, node_id};
+use crate::world::{SHARDS, World};
 
 async fn deploy(client: &Client, scope: &str) {
     let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": scope });
@@ -46,10 +46,24 @@ async fn total(client: &Client, key: &str, wanted: &str) {
     panic!("the total of {key} is {last}, and not {wanted}");
 }
 
+/// Has the workload's timers stand still, or go on.
+async fn pause(world: &World, paused: bool) {
+    world.write(ControlCommand::SetPaused(SetPaused { name: "w".into(), paused })).await;
+}
+
+/// Deploys what is there once more with a change, which no node tries out.
+async fn redeploy(world: &World, change: impl FnOnce(&mut WorkloadSpec)) {
+    let current = Arc::clone(&world.view(0).workloads["w"]);
+    let mut deploy =
+        DeployWorkload { name: "w".into(), spec: current.spec.clone(), replaces: current.activation };
+    change(&mut deploy.spec);
+    world.write(ControlCommand::DeployWorkload(deploy)).await;
+}
+
 /// Rows of one kind that the workload keeps on a key's shard.
 fn rows(world: &World, key: &str, kind: u8) -> usize {
     let state = world.state(shard_of_str(key, SHARDS));
-    state.scan("w", &[kind], Some(&[kind + 1]), usize::MAX, usize::MAX).unwrap().len()
+    state.rows("w", &[kind], &[kind + 1]).len()
 }
 
 async fn listed(client: &Client, query: &str) -> Vec<Value> {
@@ -162,15 +176,11 @@ async fn a_guest_that_fails_as_it_starts_counts_as_a_run_that_has_failed() {
     let world = World::start(1).await;
     let client = world.client(0);
     deploy(&client, "object").await;
-    world.change(|view| assert!(view.paused.insert("w".to_owned())));
+    pause(&world, true).await;
     call(&client, "a", "set", "later +1 add 1").await;
     // A deploy would have seen it; a guest may also fail by what it finds as it starts.
-    world.change(|view| {
-        let workload = Arc::make_mut(view.workloads.get_mut("w").unwrap());
-        workload.version += 1;
-        workload.spec.limits.memory_bytes = Some(1 << 16);
-        view.paused.clear();
-    });
+    redeploy(&world, |spec| spec.limits.memory_bytes = Some(1 << 16)).await;
+    pause(&world, false).await;
     let mut timers = listed(&client, "key=a").await;
     for _ in 0..500 {
         if timers[0]["tries"] == 1 {
@@ -189,9 +199,9 @@ async fn timers_go_with_their_shard_and_fire_at_its_next_owner() {
     let client = world.client(1);
     deploy(&client, "object").await;
     let key = key_of(&world, 0);
-    call(&client, &key, "set", "later +400 add 1").await;
+    call(&client, &key, "set", "later +3000 add 1").await;
     let moving: ShardId = shard_of_str(&key, SHARDS);
-    world.change(|view| commit(view, 1, [moving]));
+    world.hand_over(moving, 1).await;
     total(&client, &key, "1").await;
     assert!(world.server(1).metrics.to_text().contains("timer_lateness_seconds_count 1"));
 }
@@ -220,19 +230,9 @@ async fn a_pause_that_is_over_at_once_holds_up_no_timer() {
     deploy(&client, "object").await;
     for round in 1..=ROUNDS {
         call(&client, "a", "set", "soon +1 add 1").await;
-        for _ in 0..20 {
-            for paused in [true, false] {
-                world.change(|view| {
-                    let name = "w".to_owned();
-                    if paused {
-                        view.paused.insert(name)
-                    } else {
-                        view.paused.remove(&name)
-                    };
-                });
-                tokio::task::yield_now().await;
-            }
-        }
+        // Written together, they are applied together.
+        futures::future::join_all([true, false, true, false, true].map(|paused| pause(&world, paused))).await;
+        pause(&world, false).await;
         total(&client, "a", &round.to_string()).await;
     }
 }
@@ -297,19 +297,18 @@ async fn a_timer_that_waits_behind_a_call_does_not_run_once_its_workload_is_paus
     let world = World::start(1).await;
     let (client, state) = (world.client(0), world.state(shard_of_str("a", SHARDS)));
     deploy(&client, "object").await;
-    let pause = || world.change(|view| assert!(view.paused.insert("w".to_owned())));
-    pause();
+    pause(&world, true).await;
     call(&client, "a", "set", "later @1 add 10").await;
     let go_on = state.delay_next_write();
     tokio::join!(call(&client, "a", "add", "1"), async {
         until("the call is about to write", || state.is_delaying()).await;
-        world.change(|view| view.paused.clear());
+        pause(&world, false).await;
         until("the timer waits for it", || world.server(0).metrics.queue_depth.get() == 1).await;
-        pause();
+        pause(&world, true).await;
         let _ = go_on.send(());
     });
     assert_eq!(call(&client, "a", "get", "").await, "1");
-    world.change(|view| view.paused.clear());
+    pause(&world, false).await;
     total(&client, "a", "11").await;
 }
 
@@ -320,9 +319,8 @@ async fn the_next_owner_finds_the_timers_of_a_name_whose_state_was_deleted_once(
     deploy(&client, "object").await;
     assert_eq!(client.admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await.status, 200);
     deploy(&client, "object").await;
-    world.change(|view| assert!(view.full.insert(node_id(0))));
-    call(&client, &key, "set", "later @1 add 1").await;
-    world.change(|view| commit(view, 1, [shard_of_str(&key, SHARDS)]));
+    call(&client, &key, "set", "later +2000 add 1").await;
+    world.hand_over(shard_of_str(&key, SHARDS), 1).await;
     total(&client, &key, "1").await;
 }
 
@@ -331,10 +329,7 @@ async fn a_timer_that_may_send_requests_waits_for_the_commit_of_the_call_that_ha
     let world = World::start(1).await;
     let (client, state) = (world.client(0), world.state(shard_of_str("a", SHARDS)));
     deploy(&client, "object").await;
-    world.change(|view| {
-        let workload = Arc::make_mut(view.workloads.get_mut("w").unwrap());
-        workload.spec.grants.extend(["http:mail.example".parse::<Grant>().unwrap()]);
-    });
+    redeploy(&world, |spec| spec.grants.extend(["http:mail.example".parse::<Grant>().unwrap()])).await;
     state.hold();
     tokio::join!(call(&client, "a", "set", "mail +0 add 1"), async {
         until("the timer has its turn", || {
@@ -356,10 +351,9 @@ async fn a_restored_state_is_paused_however_it_is_deployed_until_it_is_deleted()
     let world = World::start(1).await;
     let client = world.client(0);
     let step = |change| world.write(ControlCommand::Restore(Box::new(change)));
-    step(RestoreChange::Begin { backup: Digest([1; 32]) });
-    let restore = world.view(0).applied;
-    step(RestoreChange::Name { restore, name: "w".into(), kept: KeptName::Rows });
-    step(RestoreChange::End { restore });
+    let restore = step(RestoreChange::Begin { backup: Digest([1; 32]) }).await;
+    step(RestoreChange::Name { restore, name: "w".into(), kept: KeptName::Rows }).await;
+    step(RestoreChange::End { restore }).await;
     for (is_paused, undeploy) in [(true, "w"), (true, "w?delete_state=true"), (false, "w")] {
         deploy(&client, "object").await;
         assert_eq!(client.admin("GET", "/v1/workloads/w/timers", b"").await.json()["is_paused"], is_paused);

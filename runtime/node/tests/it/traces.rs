@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
-use shardloom::server::config::TraceConfig;
+use shardloom::config::TraceConfig;
 use shardloom_sharding::ids::NodeId;
 
 use crate::client::key_of;

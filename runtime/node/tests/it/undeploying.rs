@@ -4,19 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
-use shardloom::server::deletion::Leftovers;
-use shardloom::server::state::ShardState;
+use shardloom::operate::state::deletion::Leftovers;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::DeleteState;
-use shardloom_protocol::batch::{Change, WriteBatch};
+use shardloom_protocol::batch::Change;
 use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFilePart};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::client::key_of;
-use crate::link::Link;
 use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::world::{Link, SHARDS, World, hasty};
 
 fn shard(key: &str) -> ShardId {
     shard_of_str(key, SHARDS)
@@ -72,12 +70,10 @@ async fn a_call_that_outlives_the_deletion_of_its_state_is_refused_and_leaves_no
 
     // An owner that has not heard of the deletion yet writes where its rows were.
     let change = Change { key: Bytes::from("late"), value: Some(Bytes::from("1")) };
-    let (request, workload) = (1, "counter".to_owned());
-    let late = WriteBatch { request, workload, changes: vec![change], reply: None, idempotency: None };
-    state.write(&late).await.unwrap();
-    assert_eq!(state.namespaces().len(), 2);
+    state.write("counter", vec![change]).await;
+    assert_eq!(state.served().workloads().len(), 2);
     Leftovers::default().remove(&world.server(0), Duration::ZERO).await;
-    assert_eq!(state.namespaces().len(), 1);
+    assert_eq!(state.served().workloads().len(), 1);
     assert_eq!(client.call("counter", &key, "get", b"").await.text(), "2");
 }
 
@@ -107,7 +103,7 @@ async fn state_that_is_being_deleted_is_not_seen_by_whoever_deploys_the_name_mea
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_has_not_heard_of_a_deploy_deletes_its_state_all_the_same() {
-    let world = World::start(2).await;
+    let world = World::start_with(2, Default::default(), hasty()).await;
     let client = world.client(1);
     let delete =
         || async { world.client(0).admin("DELETE", "/v1/workloads/counter?delete_state=true", b"").await };
@@ -138,7 +134,7 @@ async fn a_backup_has_the_rows_of_a_name_whose_state_was_deleted_before_under_th
     client.call("counter", "k", "add", b"7").await;
     client.call("kv", "k", "put", b"kept").await;
     // The entry alone, so that the old row is there still.
-    world.write(ControlCommand::DeleteState(DeleteState { name: "counter".into() }));
+    world.write(ControlCommand::DeleteState(DeleteState { name: "counter".into() })).await;
     client.deploy("counter").await;
     client.call("counter", "k", "add", b"2").await;
 
@@ -162,12 +158,12 @@ async fn a_size_that_is_recorded_wrong_neither_fills_a_quota_nor_keeps_a_deletio
     let client = world.client(0);
     client.deploy_within("kv", &json!({ "state_bytes": 3_000_000 })).await;
     let state = world.state(shard("k"));
-    state.misrecord(3_000_000);
+    state.served().misrecord("kv", 3_000_000).await.unwrap();
     assert_eq!(client.call("kv", "k", "put", b"tea").await.status, 200);
     // Whatever is recorded, there are no rows to be deleted.
     client.call("kv", "k", "delete", b"").await;
-    state.misrecord(1_000);
+    state.served().misrecord("kv", 1_000).await.unwrap();
     let gone = client.admin("DELETE", "/v1/workloads/kv?delete_state=true", b"").await;
     assert_eq!(gone.json(), json!({ "rows_deleted": 0 }));
-    assert_eq!(state.bytes_of_all(), 0);
+    assert_eq!(state.served().bytes_of_all(), 0);
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use shardloom_control::ControlCommand;
+use shardloom_control::operations::DeployWorkload;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::access::create;
@@ -214,10 +216,10 @@ async fn the_owner_says_which_version_runs_and_waits_for_what_the_sender_knows()
     let one = version(&world, "one", None).await;
     let [here, there] = [0, 1].map(|node| key_of(&world, node));
     // The first node has not applied what makes this version current.
-    world.change_but_for(&[0], |view| {
-        let newer = view.workloads.get_mut("w").map(Arc::make_mut).unwrap();
-        (newer.version, newer.activation) = (one + 1, view.applied);
-    });
+    world.late(&[0]);
+    let current = Arc::clone(&world.view(1).workloads["w"]);
+    let newer = DeployWorkload { name: "w".into(), spec: current.spec.clone(), replaces: current.activation };
+    world.write(ControlCommand::DeployWorkload(newer)).await;
     let asked = async |node: usize, key: &str| {
         let reply = world.client(node).call("w", key, "ok", b"").await;
         assert_eq!(reply.status, 200, "{}", reply.text());
@@ -227,7 +229,7 @@ async fn the_owner_says_which_version_runs_and_waits_for_what_the_sender_knows()
     assert_eq!(asked(0, &here).await, one);
     let (version, ()) = tokio::join!(asked(1, &here), async {
         until("the call is with the owner", || world.server(1).metrics.calls_forwarded.get() == 1).await;
-        world.change(|_| ());
+        world.late(&[]);
     });
     assert_eq!(version, one + 1);
     assert_eq!(asked(0, &here).await, one + 1);

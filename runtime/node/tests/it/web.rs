@@ -34,7 +34,7 @@ async fn a_request_runs_on_the_owner_of_its_key_whichever_node_takes_it() {
         for taker in 0..3 {
             let reply = world.client(taker).send("GET", &path, &[], b"").await;
             assert_eq!((reply.status, reply.text()), (200, "tea"));
-            assert_eq!(reply.header("shardloom-node"), format!("{:016x}", owner + 1));
+            assert_eq!(reply.header("shardloom-node"), world.id(owner));
             assert_eq!(reply.header("content-type"), "text/plain; charset=utf-8");
         }
     }

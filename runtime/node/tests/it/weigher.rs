@@ -1,12 +1,14 @@
 //! The weigher: loads of all nodes in, weights in the control log out.
 
 use serde_json::{Value, json};
+use shardloom_control::ControlCommand;
+use shardloom_control::operations::{SetWeigher, SetWeights};
+use shardloom_protocol::digest::Digest;
 
 use crate::client::key_of;
 use crate::guests::guest;
-use crate::link::Link;
 use crate::waiting::until;
-use crate::world::World;
+use crate::world::{Link, Setup, World};
 
 async fn set(world: &World, node: usize, name: &str) -> crate::client::Reply {
     let client = world.client(node);
@@ -63,7 +65,7 @@ fn weights(world: &World, node: usize) -> Vec<u32> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_weigher_that_fails_raises_an_alarm_and_the_old_weights_stay() {
     // With four shards, the faulty weigher refuses.
-    let world = World::start_shards(4, 2, Default::default(), Default::default()).await;
+    let world = World::start_as(2, Setup { shards: 4, ..Setup::default() }).await;
     assert_eq!(set(&world, 0, "by-busy-time").await.status, 200);
     let before = weights(&world, 0);
     let reply = set(&world, 1, "faulty-weigher").await;
@@ -83,7 +85,7 @@ async fn a_weigher_that_fails_raises_an_alarm_and_the_old_weights_stay() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_weigher_that_gives_huge_weights_leaves_the_old_ones_and_status_says_what_to_do() {
     // With five shards, the faulty weigher gives the largest number that there is to each.
-    let world = World::start_shards(5, 2, Default::default(), Default::default()).await;
+    let world = World::start_as(2, Setup { shards: 5, ..Setup::default() }).await;
     assert_eq!(set(&world, 0, "by-busy-time").await.status, 200);
     let before = weights(&world, 0);
     let reply = set(&world, 1, "faulty-weigher").await;
@@ -178,7 +180,9 @@ async fn a_built_in_weigher_needs_no_component() {
 async fn a_shard_whose_owner_does_not_tell_keeps_its_weight() {
     let world = World::start(2).await;
     let weights: Vec<u32> = (0..crate::world::SHARDS).map(|shard| 100 + shard).collect();
-    world.change(|view| view.weights = Some(std::sync::Arc::new(weights)));
+    let component = Digest([7; 32]);
+    world.write(ControlCommand::SetWeigher(SetWeigher { component })).await;
+    world.write(ControlCommand::SetWeights(SetWeights { component, weights })).await;
     world.link(1, Link::Cut);
     let by_load = json!({ "built_in": "by-load" }).to_string();
     let dry =

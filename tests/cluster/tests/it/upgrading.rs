@@ -1,6 +1,7 @@
 //! The binary is replaced node by node under load: builds of two levels of formats run side by side, and the newer formats are written once all can read
 //! them.
 
+mod older_formats;
 mod steady;
 
 use std::fs;

@@ -1,0 +1,26 @@
+//! Which idempotency keys a request may have. What is kept for them is in [`shardloom_objects::replies`].
+
+pub use shardloom_objects::replies::HEADER;
+
+use crate::problem::{Code, Problem};
+
+/// The longest key, in bytes: as long as any name that clients make up.
+pub const KEY_BYTES_MAX: usize = 255;
+
+/// Checks the key of a request, if it has one.
+///
+/// # Errors
+/// `bad-request` for a key that cannot be one.
+pub fn check(headers: &[(String, String)]) -> Result<(), Problem> {
+    let mut keys = headers.iter().filter(|(name, _)| name == HEADER).map(|(_, value)| value.len());
+    match (keys.next(), keys.next()) {
+        (None, _) => Ok(()),
+        (Some(1..=KEY_BYTES_MAX), None) => Ok(()),
+        (Some(_), None) => {
+            Err(Problem::new(Code::BadRequest, format!("{HEADER} must have 1 to {KEY_BYTES_MAX} bytes")))
+        }
+        (Some(_), Some(_)) => {
+            Err(Problem::new(Code::BadRequest, format!("{HEADER} is given more than once")))
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Which keys can be those of objects, or get messages: both stand in the keys of rows.
+
+use shardloom_objects::object::KEY_BYTES_MAX;
+
+use crate::problem::{Code, Problem};
+
+/// Checks that a call's key can be that of an object, or get a message.
+///
+/// # Errors
+/// `bad-request`, or `too-large`.
+pub fn check(key: &str) -> Result<(), Problem> {
+    if key.len() > KEY_BYTES_MAX {
+        let words = format!(
+            "the key has {} bytes, and that of an object or a message at most {KEY_BYTES_MAX}",
+            key.len()
+        );
+        return Err(Problem::new(Code::KeyTooLarge, words));
+    }
+    if key.contains('\0') {
+        return Err(Problem::new(Code::BadRequest, "the key of an object or a message has no zero byte"));
+    }
+    Ok(())
+}

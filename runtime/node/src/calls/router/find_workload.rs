@@ -1,0 +1,32 @@
+//! Finds the workload that a call is for.
+
+use std::sync::Arc;
+
+use crate::problem::{Code, Problem};
+use crate::view::{View, Workload};
+
+/// The workload of this name, if it takes calls.
+///
+/// # Errors
+/// There is none, or its state is being restored.
+pub fn workload(view: &View, name: &str) -> Result<Arc<Workload>, Problem> {
+    let workload = view.workloads.get(name).ok_or_else(|| not_deployed(view, name))?;
+    if view.restores.holds(name) {
+        let words =
+            format!("{name} is being restored from a backup: send the call again when that has ended");
+        return Err(Problem::new(Code::ShardUnavailable, words));
+    }
+    Ok(Arc::clone(workload))
+}
+
+/// What is said of a workload that this node does not know.
+pub fn not_deployed(view: &View, name: &str) -> Problem {
+    if view.lease_live {
+        Problem::new(Code::UnknownWorkload, format!("there is no workload {name:?}"))
+    } else {
+        Problem::new(
+            Code::NoLeader,
+            format!("this node has no lease, and cannot tell whether there is a workload {name:?}"),
+        )
+    }
+}

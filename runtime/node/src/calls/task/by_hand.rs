@@ -1,0 +1,86 @@
+//! Changes by hand what an object keeps. The reply says in decimal how many rows that were.
+
+use bytes::Bytes;
+use shardloom_host::{StateView, Write};
+use shardloom_objects::extract::replacing;
+use shardloom_objects::feed;
+use shardloom_protocol::objects::RowChanges;
+
+use super::changes::Changes;
+use super::large_values::write;
+use super::timer::done;
+use super::{Ended, GuestReply, Job, Opened, Outcome, ShardTask, StateScope, Wrote, placed};
+use crate::access::AllowedRun;
+use crate::cluster::state::NotWritten;
+use crate::problem::{Code, Problem};
+
+impl ShardTask {
+    /// Changes what an object keeps, in its turn and as a call does, but runs no guest.
+    pub(super) async fn mend(
+        &mut self,
+        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        key: &str,
+        changes: &RowChanges,
+    ) -> Ended {
+        let writes = placed(StateScope::Object, key, writes_of(changes));
+        let is_idle = |write: &&Write| write.value.is_none() && opened.view.get(&write.key) == Ok(None);
+        let count = writes.len() - writes.iter().filter(is_idle).count();
+        self.write_by_hand((job, workload, opened), Ok(writes), count).await
+    }
+
+    /// Has an object keep these values and timers, and no others.
+    pub(super) async fn replace(
+        &mut self,
+        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        key: &str,
+        rows: &RowChanges,
+    ) -> Ended {
+        let too_many = "the object has more rows than can be replaced at once: restore its workload into another cluster, \
+                        and copy from there";
+        let writes = replacing(&*opened.view, key, writes_of(rows)).map_err(NotWritten::from);
+        let writes = writes.and_then(|writes| writes.ok_or_else(|| NotWritten::TooLarge(too_many.into())));
+        self.write_by_hand((job, workload, opened), writes, rows.len()).await
+    }
+
+    async fn write_by_hand(
+        &mut self,
+        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        writes: Result<Vec<Write>, NotWritten>,
+        count: usize,
+    ) -> Ended {
+        if let Some(refused) = self.unless_of_objects(job, workload, opened) {
+            return refused;
+        }
+        let at = (job.permit.epoch(), workload.version);
+        let reply = GuestReply { body: count.to_string().into(), ..done() };
+        let written = match writes {
+            Ok(mut writes) => {
+                writes.push(feed::removed());
+                write(&self.context, job, opened, Changes { writes, ..Changes::default() }, (at.1, &reply))
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        let written = self.unless_deleted(job, written);
+        self.ended(workload, written, Ok(Ok(reply)), at, opened.state.last())
+    }
+
+    /// The refusal of what is for objects, where the workload has none.
+    pub(super) fn unless_of_objects(
+        &self,
+        job: &Job,
+        workload: &AllowedRun,
+        opened: &Opened,
+    ) -> Option<Ended> {
+        (workload.spec.state_scope == StateScope::Shard).then(|| {
+            let words = format!("{} keeps its state by shard: it has no objects", workload.name);
+            let outcome = Outcome::Failed(Problem::new(Code::Refused, words).at(job.permit.epoch()));
+            Ended { outcome, wrote: Wrote::Nothing, upto: opened.state.last() }
+        })
+    }
+}
+
+fn writes_of(changes: &RowChanges) -> Vec<Write> {
+    let write_of = |(key, value): &(Bytes, Option<Bytes>)| Write { key: key.clone(), value: value.clone() };
+    changes.iter().map(write_of).collect()
+}

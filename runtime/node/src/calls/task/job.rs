@@ -1,0 +1,50 @@
+//! A call as a shard task gets it.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use shardloom_cluster::shards::serving::CallPermit;
+use shardloom_protocol::call::GuestRequest;
+use tokio::sync::oneshot;
+
+use super::question_lock::Reading;
+use crate::calls::attempt::Attempt;
+use crate::calls::outcome::Outcome;
+use crate::calls::ticket::{Needs, Ticket};
+use crate::view::Workload;
+
+/// A call in a task's queue.
+#[derive(Debug)]
+pub struct Job {
+    /// Leave to run it.
+    pub permit: CallPermit,
+    /// The workload as the router knows it.
+    pub workload: Arc<Workload>,
+    /// The request's id, the same on every attempt.
+    pub id: u128,
+    /// Whether it needs no guest, and waits for no other call.
+    pub arrives: bool,
+    /// Its place beside the calls of its object, if it is a question.
+    pub reading: Option<Reading>,
+    /// What it asks for, once it has begun.
+    pub request: OnceLock<Arc<GuestRequest>>,
+    /// Whether it may have run before.
+    pub attempt: Attempt,
+    /// Until when its caller waits.
+    pub deadline: Instant,
+    /// Whether the call may still start, and with what.
+    pub ticket: Arc<Ticket<Needs>>,
+    /// Where the outcome goes. Its caller may have left.
+    pub reply: oneshot::Sender<Outcome>,
+    /// Since when it is in the queue.
+    pub queued: Instant,
+    /// When its guest was done.
+    pub ran: OnceLock<Instant>,
+}
+
+impl Job {
+    /// Its key, once it has begun.
+    pub fn key(&self) -> &str {
+        self.request.get().map_or("", |request| &request.key)
+    }
+}

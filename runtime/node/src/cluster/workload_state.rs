@@ -1,0 +1,155 @@
+//! A workload's part of a shard's state, as a guest sees it: large values are whole, and the host's own rows
+//! count towards no quota.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::feed::is_of_feed;
+use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::parts::{is_value, names_of, whole};
+use shardloom_objects::timers::DUE;
+use shardloom_objects::{replies, rows};
+use shardloom_protocol::batch::Change;
+
+use super::state::ShardState;
+
+/// A workload's part of a shard's state, as a guest sees it.
+pub struct WorkloadState {
+    rows: Arc<ShardState>,
+    namespace: Arc<str>,
+    /// Bytes of kept replies and feeds, once they are counted: they are the host's, and no part of the quota.
+    unmetered_bytes: OnceLock<AtomicI64>,
+}
+
+/// Rows, and their bytes, that are counted before others get the thread.
+const COUNTED_AT_ONCE: (usize, usize) = (500, 1 << 20);
+
+impl WorkloadState {
+    /// The part under `namespace`.
+    pub fn new(rows: Arc<ShardState>, namespace: Arc<str>) -> WorkloadState {
+        WorkloadState { rows, namespace, unmetered_bytes: OnceLock::new() }
+    }
+
+    /// Whether [`StateView::bytes`] leaves kept replies and feeds out.
+    pub fn has_counted_unmetered(&self) -> bool {
+        self.unmetered_bytes.get().is_some()
+    }
+
+    /// Has it do so. Nobody may change them meanwhile.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub async fn count_unmetered(&self) -> Result<(), StateError> {
+        if self.has_counted_unmetered() {
+            return Ok(());
+        }
+        let mut bytes = self.count(&[replies::KINDS.start], &[replies::KINDS.end], |_| true).await?;
+        let of_feeds = self.count(&rows::HEADS, &rows::WATCHED, |_| true).await?;
+        if of_feeds > 0 {
+            bytes += of_feeds + self.count(&[TIMERS], &[DUE + 1], is_of_feed).await?;
+        }
+        let _ = self.unmetered_bytes.set(AtomicI64::new(bytes));
+        Ok(())
+    }
+
+    /// Bytes of those rows in a range that count.
+    async fn count(&self, start: &[u8], end: &[u8], counts: fn(&[u8]) -> bool) -> Result<i64, StateError> {
+        let (mut bytes, mut start) = (0, Bytes::copy_from_slice(start));
+        while let page @ [.., (last, _)] =
+            &self.scan_keys(&start, Some(end), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?[..]
+        {
+            let counted = page.iter().filter(|(key, _)| counts(key));
+            bytes += counted.map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
+            start = rows::after(last);
+            tokio::task::yield_now().await;
+        }
+        Ok(bytes)
+    }
+
+    /// By how many bytes the rows of feeds among these changes raise that count.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn growth_of_feeds(&self, changes: &[Change]) -> Result<i64, StateError> {
+        let of_feeds =
+            changes.iter().filter(|change| self.has_counted_unmetered() && is_of_feed(&change.key));
+        let writes = of_feeds.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
+        self.growth_of_unmetered(&writes.collect::<Vec<_>>())
+    }
+
+    /// By how many bytes these changes of kept replies, each of another row, raise that count.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn growth_of_unmetered(&self, writes: &[Write]) -> Result<i64, StateError> {
+        let mut growth = 0;
+        for Write { key, value } in writes.iter().filter(|_| self.has_counted_unmetered()) {
+            let bytes = |value: Option<&Bytes>| value.map_or(0, |value| (key.len() + value.len()) as i64);
+            growth += bytes(value.as_ref()) - bytes(self.get(key)?.as_ref());
+        }
+        Ok(growth)
+    }
+
+    /// Notes that they are written.
+    pub fn note_unmetered(&self, growth: i64) {
+        if let Some(bytes) = self.unmetered_bytes.get().filter(|_| growth != 0) {
+            bytes.fetch_add(growth, Ordering::Relaxed);
+        }
+    }
+}
+
+impl StateView for WorkloadState {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let read = |key: &[u8]| self.rows.get(&self.namespace, key);
+        let value = read(key)?;
+        let may_be_divided = value.as_ref().is_some_and(Bytes::is_empty) && is_value(key);
+        if may_be_divided { whole(&read, key) } else { Ok(value) }
+    }
+
+    fn scan(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let mut found = self.scan_keys(start, end, rows, bytes)?;
+        let may_be_divided = |(key, value): &&(Bytes, Bytes)| value.is_empty() && is_value(key);
+        let (first, last) = (found.iter().find(may_be_divided), found.iter().rfind(may_be_divided));
+        let Some(((first, _), (last, _))) = first.zip(last) else { return Ok(found) };
+        let (start, end) = names_of(first, last);
+        if self.rows.scan(&self.namespace, &start, Some(&end), 1, 0)?.is_empty() {
+            return Ok(found);
+        }
+        let (mut sum, mut full) = (0, found.len());
+        for (at, (key, value)) in found.iter_mut().enumerate() {
+            if value.is_empty() {
+                *value = self.get(key)?.unwrap_or_default();
+            }
+            sum += key.len() + value.len();
+            if sum >= bytes {
+                full = at + 1;
+                break;
+            }
+        }
+        found.truncate(full);
+        Ok(found)
+    }
+
+    fn scan_keys(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        self.rows.scan(&self.namespace, start, end, rows, bytes)
+    }
+
+    fn bytes(&self) -> u64 {
+        let replies = self.unmetered_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
+        self.rows.bytes(&self.namespace).saturating_add_signed(-replies)
+    }
+}

@@ -1,0 +1,95 @@
+//! What can be wrong with a configuration, said so that whoever wrote it knows what to change.
+
+use std::net::SocketAddr;
+
+/// Why a configuration cannot be used. The text says what to change.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+pub enum ConfigError {
+    /// Neither or both ways to begin were given.
+    #[error("a node begins in one way: give --find, --bootstrap or --join, not two of them")]
+    BothStarts,
+    /// A join without somewhere to go.
+    #[error("--join needs at least one host:port")]
+    JoinNowhere,
+    /// Nowhere to look for others.
+    #[error("--find needs a place to look at: HOST[:PORT], dns:NAME[:PORT], srv:NAME or lan")]
+    FindNowhere,
+    /// Places that cannot be looked at.
+    #[error("{0}")]
+    Find(String),
+    /// An address that does not read as `host:port`.
+    #[error("{address:?} ({field}) is not host:port")]
+    BadAddress {
+        /// The setting.
+        field: &'static str,
+        /// What was given.
+        address: String,
+    },
+    /// A number outside its bounds.
+    #[error("{field} must be between {min} and {max}, not {value}")]
+    OutOfRange {
+        /// The setting.
+        field: &'static str,
+        /// The value given.
+        value: u64,
+        /// The smallest allowed.
+        min: u64,
+        /// The largest allowed.
+        max: u64,
+    },
+    /// A name that could be mistaken.
+    #[error(
+        "{0:?} is no name for a node: up to 64 letters, digits, `-`, `_` and `.`, and not 16 hexadecimal digits"
+    )]
+    Name(String),
+    /// Half of an HTTPS configuration.
+    #[error("--http-cert and --http-key belong together")]
+    HalfHttps,
+    /// Plain HTTP reachable from elsewhere, not asked for.
+    #[error(
+        "HTTP on {0} would be readable on the way: give --http-cert and --http-key, or say --insecure-http"
+    )]
+    PlainHttp(SocketAddr),
+    /// An address that nobody can dial.
+    #[error("{listen} listens on every address: say with --advertise-{name} what others should dial")]
+    NothingToDial {
+        /// The address bound.
+        listen: SocketAddr,
+        /// Which of the three.
+        name: &'static str,
+    },
+    /// A collector that cannot be reached so.
+    #[error("{0:?} is no collector of traces: give its address for OTLP over HTTP, as http://HOST:4318")]
+    Collector(String),
+    /// What is no origin of pages.
+    #[error(
+        "{0:?} is no origin: write it as browsers do, without a path, as in https://shop.example, or * for all"
+    )]
+    Origin(String),
+    /// What is no address of a page.
+    #[error("{0:?} is no address for people: write it without a path, as in https://admin.example")]
+    AdminUrl(String),
+    /// No share of anything.
+    #[error("traces.share must be between 0 and 1, not {0}")]
+    Share(String),
+    /// Intervals that contradict each other.
+    #[error("{0}")]
+    Timing(&'static str),
+}
+
+/// Refuses a number outside its bounds.
+pub(crate) fn within(field: &'static str, value: u64, min: u64, max: u64) -> Result<(), ConfigError> {
+    if (min..=max).contains(&value) {
+        Ok(())
+    } else {
+        Err(ConfigError::OutOfRange { field, value, min, max })
+    }
+}
+
+/// Refuses what does not read as `host:port`.
+pub(crate) fn host_port(field: &'static str, address: &str) -> Result<(), ConfigError> {
+    let good = address
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0));
+    if good { Ok(()) } else { Err(ConfigError::BadAddress { field, address: address.to_owned() }) }
+}

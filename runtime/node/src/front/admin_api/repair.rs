@@ -1,0 +1,68 @@
+//! `/v1/admin/repair/shards`: what can be done about shards that have lost too many replicas, and doing it.
+
+use std::sync::Arc;
+
+use shardloom_api::repair::{self as api, Place, Repair, Survivor};
+use shardloom_sharding::ids::{NodeId, Replica, ShardId, Tail};
+use shardloom_sharding::protocol::control::NothingLeft;
+
+use crate::front::asked::Asked;
+use crate::operate::repair::{self, Damage};
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::view::View;
+
+/// `GET /v1/admin/repair/shards`
+pub async fn show(server: Arc<NodeServer>, _: Asked) -> Result<Vec<api::Damage>, Problem> {
+    let survey = repair::survey(&server, &[]).await?;
+    Ok(rows(&server.cluster.view(), &survey.damaged))
+}
+
+/// `POST /v1/admin/repair/shards`
+pub async fn repair(server: Arc<NodeServer>, asked: Asked<(), Repair>) -> Result<Vec<api::Damage>, Problem> {
+    let Repair { shards, accept_data_loss, accept_empty } = asked.body;
+    if !accept_data_loss {
+        return Err(Problem::new(
+            Code::BadRequest,
+            "a repair may lose acknowledged writes: look at `shardloom repair shards` first, then accept that",
+        ));
+    }
+    let shards: Vec<ShardId> = shards.into_iter().map(ShardId).collect();
+    let nothing_left = if accept_empty { NothingLeft::BeginEmpty } else { NothingLeft::Refuse };
+    let repaired = repair::repair(&server, &asked.by, &shards, nothing_left).await?;
+    Ok(rows(&server.cluster.view(), &repaired))
+}
+
+fn rows(view: &View, damaged: &[Damage]) -> Vec<api::Damage> {
+    damaged.iter().map(|damage| row(view, damage)).collect()
+}
+
+fn row(view: &View, damage: &Damage) -> api::Damage {
+    let survivor = |(replica, tail): &(Replica, Tail)| Survivor {
+        node: replica.node.to_string(),
+        epoch: tail.stamp.0,
+        position: tail.position.0,
+    };
+    let place = |node: &NodeId| Place {
+        node: node.to_string(),
+        http: view.members.get(node).map(|member| member.http.clone()).unwrap_or_default(),
+    };
+    let may_be_lost = match damage.survivors.first() {
+        Some((_, tail)) => format!(
+            "writes that only the lost replicas hold: none up to entry {} of epoch {}",
+            tail.position, tail.stamp
+        ),
+        None if !damage.partly_readable.is_empty() => {
+            "what is damaged: the rest is on the disk of the only replica that is left".to_owned()
+        }
+        None => "everything: no replica is left".to_owned(),
+    };
+    api::Damage {
+        shard: damage.shard.0,
+        owner: view.map.owner(damage.shard).map(|owner| owner.to_string()),
+        replicas: damage.replicas.iter().map(|replica| replica.node.to_string()).collect(),
+        survivors: damage.survivors.iter().map(survivor).collect(),
+        down: damage.down.iter().map(place).collect(),
+        may_be_lost,
+    }
+}

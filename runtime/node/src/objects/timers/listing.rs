@@ -1,0 +1,173 @@
+//! What timers a workload has, read from the owners of its shards, and changing one in its key's turn.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use shardloom_api::timers::{Act, Acted, Change, ListQuery, Timer as Row, Timers};
+use shardloom_control::Level;
+use shardloom_host::StateError;
+use shardloom_objects::key_layout::TIMERS;
+use shardloom_objects::timers::{GIVEN_UP, Timer, TimerName, is_hosts};
+use shardloom_objects::waits::Circumstances;
+use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::timers::{TimerAct, TimerFound, TimerTurn, TimersAsk, TimersFound};
+use shardloom_sharding::ids::NodeId;
+
+use crate::access::AllowedAct;
+use crate::calls::errand::Errand;
+use crate::cluster::builds;
+use crate::cluster::state::ShardState;
+use crate::objects::bytes_as_text::escaped;
+use crate::objects::in_turn;
+use crate::objects::inspect::told;
+use crate::objects::paging::{self, PAGE_BYTES, Row as _};
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// The level of formats from which on owners change a timer on the condition that it is given up.
+const GIVEN_UP_ALONE_SINCE: Level = Level(9);
+/// Timers of one page: with the longest bodies, still one message.
+const TIMERS_MAX: usize = 1_000;
+/// Timers of a page for which no number was given.
+const TIMERS_DEFAULT: usize = 100;
+
+impl paging::Row for TimerFound {
+    type Place = (String, String);
+
+    fn place(&self) -> (String, String) {
+        (self.key.clone(), self.name.clone())
+    }
+
+    fn bytes(&self) -> usize {
+        self.key.len() + self.name.len() + self.method.len() + self.body.len()
+    }
+}
+
+/// A page of the timers of a workload, over all shards, by key and name.
+///
+/// # Errors
+/// There is no such workload.
+pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Timers, Problem> {
+    let view = server.cluster.view();
+    if !view.workloads.contains_key(name) {
+        return Err(Problem::new(Code::UnknownWorkload, format!("there is no workload {name:?}")));
+    }
+    let limit = query.limit.unwrap_or(TIMERS_DEFAULT).clamp(1, TIMERS_MAX);
+    let after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
+    let ask = TimersAsk { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
+    let told = join_all(view.live_nodes().map(|node| find(server, node, &ask))).await;
+    let told = view
+        .live_nodes()
+        .zip(told)
+        .filter_map(|(node, found)| found.map(|found| (node, found.timers, found.shards)));
+    let page = paging::merged(&view, told.collect(), limit);
+    let shown = |(node, timer)| shown(timer, paging::circumstances(server, &view, name, node));
+    Ok(Timers {
+        is_paused: view.paused.contains(name),
+        more: page.more,
+        timers: page.rows.into_iter().map(shown).collect(),
+        unknown_shards: page.unknown_shards,
+    })
+}
+
+async fn find(server: &NodeServer, node: NodeId, ask: &TimersAsk) -> Option<TimersFound> {
+    if node == server.cluster.view().this_node {
+        return own_timers(server, ask).await.ok();
+    }
+    match told(server, node, PeerRequest::Timers(ask.clone())).await {
+        Ok(PeerReply::Timers(Ok(found))) => Some(found),
+        other => {
+            tracing::warn!(%node, ?other, "a node did not tell what timers there are");
+            None
+        }
+    }
+}
+
+/// The first timers on the shards that this node serves, by key and name, and which shards these are.
+///
+/// # Errors
+/// A state cannot be read; for people.
+pub async fn own_timers(server: &NodeServer, ask: &TimersAsk) -> Result<TimersFound, String> {
+    let (timers, shards) = paging::own(server, ask.limit, |state| first(state, ask)).await?;
+    Ok(TimersFound { timers, shards })
+}
+
+/// The first timers of one shard that are asked for.
+fn first(state: &ShardState, ask: &TimersAsk) -> Result<Vec<TimerFound>, StateError> {
+    let kind = if ask.given_up { GIVEN_UP } else { TIMERS };
+    let whole = |key: &str, end: u8| Bytes::from([&[kind][..], key.as_bytes(), &[end]].concat());
+    let (mut start, end) = match &ask.key {
+        Some(key) => (whole(key, 0), whole(key, 1)),
+        None => (Bytes::copy_from_slice(&[kind]), Bytes::copy_from_slice(&[kind + 1])),
+    };
+    if let Some((key, name)) = &ask.after {
+        start = start.max([&[kind][..], key.as_bytes(), &[0], name.as_bytes(), &[0]].concat().into());
+    }
+    let (mut timers, mut bytes) = (Vec::new(), 0);
+    while timers.len() < ask.limit && bytes < PAGE_BYTES {
+        let rows = state.scan(&ask.workload, &start, Some(&end), ask.limit, PAGE_BYTES)?;
+        let Some((last, _)) = rows.last() else { break };
+        start = [&last[..], &[0]].concat().into();
+        for (row, value) in rows {
+            // Those of the host's own are not shown: they stand for messages, for values that expire, and for
+            // erasures.
+            let Some(name) = TimerName::of_row(&row).filter(|name| !is_hosts(name.name)) else {
+                continue;
+            };
+            let value = if ask.given_up { state.get(&ask.workload, &name.row())? } else { Some(value) };
+            let Some(value) = value else { continue };
+            let Timer { schedule, method, body, trouble, .. } = Timer::decode(&value)?;
+            let (key, name) = (name.key.to_owned(), name.name.to_owned());
+            let timer = TimerFound { key, name, schedule, method, body, trouble };
+            bytes += timer.bytes();
+            timers.push(timer);
+        }
+    }
+    Ok(timers)
+}
+
+fn shown(timer: TimerFound, circumstances: Circumstances) -> Row {
+    let TimerFound { key, name, schedule, method, body, trouble } = timer;
+    Row {
+        key,
+        name,
+        due_unix_ms: schedule.due,
+        every_ms: schedule.every,
+        method,
+        body: escaped(&body),
+        tries: schedule.tries,
+        given_up: schedule.given_up,
+        trouble,
+        waits_for: circumstances.of_timer(&schedule).name().into(),
+    }
+}
+
+/// Has a timer fire now, or removes it, in its key's turn.
+///
+/// # Errors
+/// There is no such workload or timer, or its shard is not served in time.
+pub async fn change(
+    server: &NodeServer,
+    by: &AllowedAct,
+    workload: &str,
+    change: Change,
+) -> Result<Acted, Problem> {
+    let Change { key, name, act, given_up } = change;
+    if given_up {
+        let refused = |words| Problem::new(Code::Refused, format!("all timers that were given up: {words}"));
+        builds::reaches(&server.cluster, GIVEN_UP_ALONE_SINCE).await.map_err(refused)?;
+    }
+    let (act, words) = match act {
+        Act::Run if given_up => (TimerAct::RunGivenUp, "run"),
+        Act::Drop if given_up => (TimerAct::DropSetAside, "drop"),
+        Act::Run => (TimerAct::RunNow, "run"),
+        Act::Drop => (TimerAct::Drop, "drop"),
+        Act::Unknown => {
+            return Err(Problem::new(Code::BadRequest, "`act` is one of `run` and `drop`"));
+        }
+    };
+    let what = format!("{words} the timer {name:?} of {key:?} in {workload}");
+    let errand = Errand::Timer(Arc::new(TimerTurn { name, act }));
+    in_turn::by_hand(server, (by, what), (workload, &key), errand).await.map(|_| Acted {})
+}

@@ -1,0 +1,108 @@
+//! What is wrong with the cluster, worst first: since when, what it means, and what helps. For somebody who
+//! is woken at night.
+
+use std::collections::BTreeSet;
+
+use shardloom_api::calendar::span;
+use shardloom_api::nodes::{NodeRole, NodeState};
+use shardloom_api::status::Health;
+use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::protocol::timing::Time;
+use shardloom_sharding::route::Progress;
+
+use crate::view::{Member, View};
+
+/// What is wrong, worst first, by what this node knows and who has answered it just now.
+pub fn check(view: &View, answered: &BTreeSet<NodeId>, now: Time) -> (Health, Vec<String>) {
+    if let Some(outage) = outage(view, answered, now) {
+        return (Health::Down, vec![outage]);
+    }
+    let (lost, silent) = (unavailable(view), silent(view, now));
+    let health = match (&lost, &silent) {
+        (Some(_), _) => Health::Down,
+        (None, Some(_)) => Health::Degraded,
+        (None, None) => Health::Ok,
+    };
+    (health, lost.into_iter().chain(silent).collect())
+}
+
+/// Who leads with a majority behind it: a leader that is cut off does not know better.
+pub fn leader(view: &View, answered: &BTreeSet<NodeId>) -> Option<NodeId> {
+    // A leader that is slow to answer leads all the same: this node has its lease from it.
+    let voters = || view.members.iter().filter(|(_, member)| member.role != NodeRole::Learner);
+    let here = voters().filter(|(node, _)| answered.contains(node)).count();
+    let is_followed = |leader| answered.contains(&leader) && here * 2 > voters().count();
+    view.leader.filter(|leader| view.lease_live || is_followed(*leader))
+}
+
+/// Nobody leads: then nobody may serve.
+fn outage(view: &View, answered: &BTreeSet<NodeId>, now: Time) -> Option<String> {
+    let voters: Vec<(&NodeId, &Member)> =
+        view.members.iter().filter(|(_, member)| member.role != NodeRole::Learner).collect();
+    let away: Vec<&(&NodeId, &Member)> = voters.iter().filter(|(node, _)| !answered.contains(node)).collect();
+    let (all, here, needed) = (voters.len(), voters.len() - away.len(), voters.len() / 2 + 1);
+    if leader(view, answered).is_some() {
+        return None;
+    }
+    let lost = away.iter().filter_map(|(node, _)| view.silent_since.get(node)).max();
+    let since = view.leaderless_since.as_ref().or(lost);
+    let since = since.map(|since| format!(" for {}", span(now.since(*since).as_secs()))).unwrap_or_default();
+    let counted = format!("no leader{since}, and nothing is served: {here} of {all} voters can be reached");
+    if here >= needed {
+        return Some(format!("{counted}, and elect one"));
+    }
+    let away: Vec<String> = away.iter().map(|(node, member)| place(**node, member)).collect();
+    Some(format!(
+        "{counted}, {needed} are needed. Start {}. Where too many are lost for good: `shardloom repair control --help`",
+        away.join(" and ")
+    ))
+}
+
+/// Members that the leader does not hear.
+fn silent(view: &View, now: Time) -> Option<String> {
+    let silent: Vec<(&NodeId, &Member)> =
+        view.members.iter().filter(|(_, member)| member.state == NodeState::Silent).collect();
+    if silent.is_empty() {
+        return None;
+    }
+    let shown = |(node, member): &(&NodeId, &Member)| {
+        let since =
+            view.silent_since.get(node).map(|since| format!(" for {}", span(now.since(*since).as_secs())));
+        format!("{} has not answered{}", place(**node, member), since.unwrap_or_default())
+    };
+    let voters = view.members.values().filter(|member| member.role != NodeRole::Learner);
+    let (mut all, mut away) = (0_usize, 0_usize);
+    for voter in voters {
+        all += 1;
+        away += usize::from(voter.state == NodeState::Silent);
+    }
+    let spare = (all - away).saturating_sub(all / 2 + 1);
+    let next = match spare {
+        0 => "one failure more stops the cluster",
+        1 => "the cluster survives one failure more",
+        _ => "the cluster survives more failures",
+    };
+    let (first, _) = silent[0];
+    Some(format!(
+        "{}: {next}. Start what is down; if it is gone for good, `shardloom node remove {first} --force`",
+        silent.iter().map(shown).collect::<Vec<_>>().join(", ")
+    ))
+}
+
+fn unavailable(view: &View) -> Option<String> {
+    let lost = view.unsettled.values().filter(|progress| **progress == Progress::Unavailable).count();
+    (lost > 0).then(|| {
+        format!(
+            "{lost} of {} shards are not served: too few of the nodes that hold them can be reached, or hold them whole. Start those that are \
+             down. `shardloom repair shards` shows which, and changes nothing. Remove no node whose disk may come back: it can have the last copy",
+            view.shard_count()
+        )
+    })
+}
+
+fn place(node: NodeId, member: &Member) -> String {
+    match member.name.as_str() {
+        "" => format!("node {node} ({})", member.http),
+        name => format!("node {node} ({name}, {})", member.http),
+    }
+}

@@ -1,0 +1,11 @@
+//! What monitoring reads of a node: [`metrics`] for Prometheus, and [`traces`] for OpenTelemetry.
+//!
+//! [`workload_metrics`], [`cluster_changes`], `disk_and_net` and `threads_in_use` add their series.
+
+pub mod cluster_changes;
+pub(crate) mod disk_and_net;
+pub mod latencies;
+pub mod metrics;
+pub(crate) mod threads_in_use;
+pub mod traces;
+pub mod workload_metrics;

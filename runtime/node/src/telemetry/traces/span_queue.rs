@@ -1,0 +1,122 @@
+//! Counts the spans that find no room while a collector is slow: the library drops them without a word.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use opentelemetry::Context;
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::trace::{
+    BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanExporter, SpanProcessor,
+};
+use prometheus_client::metrics::counter::Counter;
+
+/// Spans that wait for the collector at most: some seconds of a node that traces every call.
+const WAITING_MAX: usize = 16_384;
+
+/// The library's queue, which never gets more than it takes.
+#[derive(Debug)]
+pub(crate) struct SpanQueue {
+    queue: BatchSpanProcessor,
+    waiting: Arc<AtomicUsize>,
+    dropped: Counter,
+    has_warned: AtomicBool,
+}
+
+/// An exporter that says what it takes out of the queue.
+#[derive(Debug)]
+struct Counting<E> {
+    exporter: E,
+    waiting: Arc<AtomicUsize>,
+    dropped: Counter,
+}
+
+impl SpanQueue {
+    /// The queue before an exporter. `dropped` counts spans that do not reach the collector.
+    pub(crate) fn before(exporter: impl SpanExporter + 'static, dropped: Counter) -> SpanQueue {
+        let waiting = Arc::<AtomicUsize>::default();
+        let exporter = Counting { exporter, waiting: Arc::clone(&waiting), dropped: dropped.clone() };
+        let config = BatchConfigBuilder::default().with_max_queue_size(WAITING_MAX).build();
+        let queue = BatchSpanProcessor::builder(exporter).with_batch_config(config).build();
+        SpanQueue { queue, waiting, dropped, has_warned: AtomicBool::new(false) }
+    }
+}
+
+impl SpanProcessor for SpanQueue {
+    fn on_start(&self, _: &mut Span, _: &Context) {}
+
+    fn on_end(&self, span: SpanData) {
+        if self.waiting.fetch_add(1, Ordering::Relaxed) < WAITING_MAX {
+            return self.queue.on_end(span);
+        }
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        self.dropped.inc();
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "spans are dropped, since their collector is slow: shardloom_spans_dropped_total counts them"
+            );
+        }
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        self.queue.force_flush()
+    }
+
+    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
+        self.queue.shutdown_with_timeout(timeout)
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.queue.set_resource(resource);
+    }
+}
+
+impl<E: SpanExporter> SpanExporter for Counting<E> {
+    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let count = batch.len();
+        self.waiting.fetch_sub(count, Ordering::Relaxed);
+        let sent = self.exporter.export(batch).await;
+        self.dropped.inc_by(if sent.is_ok() { 0 } else { count as u64 });
+        sent
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.exporter.set_resource(resource);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::RwLock;
+
+    use opentelemetry::trace::{Tracer, TracerProvider};
+    use opentelemetry_sdk::trace::SdkTracerProvider;
+
+    use super::*;
+
+    /// A collector that takes nothing while somebody writes to its lock.
+    #[derive(Debug, Default, Clone)]
+    struct Slow(Arc<RwLock<()>>, Counter);
+
+    impl SpanExporter for Slow {
+        async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+            drop(self.0.read().unwrap());
+            self.1.inc_by(batch.len() as u64);
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn each_span_reaches_a_slow_collector_or_is_counted() {
+        let (collector, dropped) = (Slow::default(), Counter::default());
+        let queue = SpanQueue::before(collector.clone(), dropped.clone());
+        let provider = SdkTracerProvider::builder().with_span_processor(queue).build();
+        let (tracer, stalled) = (provider.tracer("test"), collector.0.write().unwrap());
+        (0..2 * WAITING_MAX).for_each(|_| drop(tracer.start("span")));
+        drop(stalled);
+        provider.shutdown_with_timeout(Duration::from_secs(60)).unwrap();
+        assert!(dropped.get() > 0);
+        assert_eq!(collector.1.get() + dropped.get(), 2 * WAITING_MAX as u64);
+    }
+}
