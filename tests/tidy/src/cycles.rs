@@ -1,7 +1,8 @@
 //! Modules of one crate that need each other, at any level.
 //!
-//! An edge is any path that begins with `crate::`, `super::` or `self::` outside of tests and comments. A parent may name
-//! its children and a child its parent's items; siblings must not name each other in a circle.
+//! An edge is any path that begins with `crate::`, `super::` or `self::` outside of tests and comments. A
+//! parent may name its children and a child its parent's items; siblings must not name each other in a
+//! circle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +18,7 @@ pub fn circles(tree: &Tree) -> Vec<String> {
     let mut wrong = Vec::new();
     let crates = tree.manifests().map(|(folder, _)| format!("{folder}/src/"));
     for source in crates {
-        let modules: BTreeMap<Path, &str> = tree
-            .sources()
-            .filter_map(|(path, text)| Some((module_path(path.strip_prefix(&source)?)?, text)))
-            .collect();
-        for (parent, children) in graph(&modules) {
+        for (parent, children) in graph(&modules(tree, &source)) {
             if let Some(circle) = circle(&children) {
                 let inside = parent.iter().map(|name| format!("{name}/")).collect::<String>();
                 wrong.push(format!("{source}{inside}: {}", circle.join(" -> ")));
@@ -31,7 +28,18 @@ pub fn circles(tree: &Tree) -> Vec<String> {
     wrong
 }
 
-/// `a/b.rs` and `a/b/mod.rs` are a::b; roots are the empty path; binaries beside a library are not its modules.
+/// For each module at the top of a crate, the others there that it names.
+pub(crate) fn top_level(tree: &Tree, source: &str) -> BTreeMap<String, BTreeSet<String>> {
+    graph(&modules(tree, source)).remove(&Path::new()).unwrap_or_default()
+}
+
+/// The modules in a crate's folder of sources, with their texts.
+fn modules<'t>(tree: &'t Tree, source: &str) -> BTreeMap<Path, &'t str> {
+    tree.sources().filter_map(|(path, text)| Some((module_path(path.strip_prefix(source)?)?, text))).collect()
+}
+
+/// `a/b.rs` and `a/b/mod.rs` are a::b; roots are the empty path; binaries beside a library are not its
+/// modules.
 fn module_path(file: &str) -> Option<Path> {
     let mut parts: Path = file.strip_suffix(".rs")?.split('/').map(str::to_owned).collect();
     if parts.first().is_some_and(|first| first == "bin") {

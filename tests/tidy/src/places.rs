@@ -2,7 +2,8 @@
 
 use crate::Tree;
 
-/// Beginnings of paths that exist on somebody's machine only. Put together here, so that this file does not find itself.
+/// Beginnings of paths that exist on somebody's machine only. Put together here, so that this file does not
+/// find itself.
 const PATHS: [&str; 4] =
     [concat!("/ho", "me/"), concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/Use", "rs/")];
 /// Hosts of package registries and of mirrors.

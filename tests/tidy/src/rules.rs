@@ -1,7 +1,8 @@
 //! The numbered rules of the protocol: the page that explains them, held against the code.
 //!
-//! A rule is a heading `Rule 3: ...` in the page. Below it stand the names of the variants that switch it off in
-//! tests, as items that begin with the name. In the code, the doc comment of a variant begins with its number.
+//! A rule is a heading `Rule 3: ...` in the page. Below it stand the names of the variants that switch it off
+//! in tests, as items that begin with the name. In the code, the doc comment of a variant begins with its
+//! number.
 
 use std::collections::BTreeSet;
 

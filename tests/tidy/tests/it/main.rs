@@ -1,6 +1,6 @@
 //! The repository itself, held against every check.
 
-use shardloom_tidy::{Tree, code_map, cycles, files, layers, links, places, rules};
+use shardloom_tidy::{Tree, code_map, cycles, files, layers, links, parts, places, rules, width};
 
 #[track_caller]
 fn clean(check: fn(&Tree) -> Vec<String>) {
@@ -21,6 +21,16 @@ fn dependencies_point_one_way() {
 #[test]
 fn the_architecture_page_has_the_dependencies_of_the_manifests() {
     clean(code_map::outdated);
+}
+
+#[test]
+fn each_part_of_the_node_uses_only_those_below_it() {
+    clean(parts::misplaced);
+}
+
+#[test]
+fn no_comment_is_wider_than_code() {
+    clean(width::wide_comments);
 }
 
 #[test]
