@@ -9,7 +9,7 @@
 //! | [`commands`] | the program `shardloom`: the commands of `shardloom-cli`, and those that run a node |
 //! | [`node`] | a node's start, its end, its background work, and the requests of its peers |
 //! | [`front`] | HTTP: connections, routes, calls of workloads, the admin API, the page |
-//! | [`operate`] | what operators have done: deploys, versions, backups, repairs, weighers, secrets |
+//! | [`operate`] | what operators ask for: deploys, versions, backups, repairs, weighers, secrets |
 //! | [`objects`] | driving `shardloom-objects` between calls: timers, messages, feeds, listings |
 //! | [`server`] | the [`NodeServer`](server::NodeServer): what the parts above share |
 //! | [`calls`] | the way of a call, from the node that took it to the guest on the owner, and back |

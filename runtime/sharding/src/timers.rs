@@ -1,8 +1,11 @@
 //! When a timer of a workload fires, and what becomes of it once it has run; by which clock is in
 //! [`cluster_time`](crate::cluster_time).
 //!
-//! A timer is a row of the state. It fires in its object's turn, and its row changes in the batch of the call that it
-//! makes: so it is carried out once in effect, whoever owns the shard by then (rules 30 and 31).
+//! A timer is a row of the state. It fires in its object's turn, and its row changes in the batch of the call
+//! that it makes: so it is carried out once in effect, whoever owns the shard by then (rules 30 and 31).
+//!
+//! The pauses and the number of tries after a failure are also those of messages: a timer of the host's has
+//! the messages of an object carried out.
 
 use serde::{Deserialize, Serialize};
 

@@ -20,7 +20,7 @@ const LEFT: [(&str, usize); 21] = [
     ("runtime/objects/", 112),
     ("runtime/page/", 1),
     ("runtime/protocol/", 31),
-    ("runtime/sharding/", 33),
+    ("runtime/sharding/", 32),
     ("runtime/store/", 6),
     ("runtime/threads/", 11),
     ("runtime/transport/", 21),

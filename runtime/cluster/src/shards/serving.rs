@@ -79,14 +79,25 @@ impl ServingTable {
         row.calls.fetch_add(1, Ordering::SeqCst);
         let permit =
             CallPermit { table: self.clone(), shard, epoch: Epoch(row.epoch.load(Ordering::SeqCst)) };
-        if permit.epoch == Epoch(0) {
+        self.admits(row, permit.epoch).map(|()| permit)
+    }
+
+    /// The epoch under which a call could start here, for whoever only looks: nothing is counted.
+    pub fn open_under(&self, shard: ShardId) -> Option<Epoch> {
+        let row = self.row(shard)?;
+        let epoch = Epoch(row.epoch.load(Ordering::SeqCst));
+        self.admits(row, epoch).ok().map(|()| epoch)
+    }
+
+    fn admits(&self, row: &Row, epoch: Epoch) -> Result<(), NotServing> {
+        if epoch == Epoch(0) {
             Err(NotServing::NotOwner)
         } else if row.held.load(Ordering::SeqCst) {
             Err(NotServing::HandingOver)
         } else if !self.lease_live() && !SKIPS_EPOCH_CHECK {
             Err(NotServing::NoLease)
         } else {
-            Ok(permit)
+            Ok(())
         }
     }
 

@@ -1,8 +1,8 @@
 //! Whether a client's call is taken: by who sends it, and by how many there are for its key.
 //!
-//! - [`issuers`] checks JSON Web Tokens, by the keys that [`issuer_keys`] fetches.
-//! - [`key_bounds`] limits the calls of keys that begin alike: `--key-limit`.
-//! - [`settings`] checks what a deploy says of both.
+//! - `issuers` checks JSON Web Tokens, by the keys that `issuer_keys` fetches.
+//! - `key_bounds` limits the calls of keys that begin alike: `--key-limit`.
+//! - `settings` checks what a deploy says of both.
 
 mod issuer_keys;
 mod issuers;

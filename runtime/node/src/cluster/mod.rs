@@ -95,7 +95,7 @@ impl ClusterClient {
 
     /// The epoch under which this node serves a shard, for whoever looks at it and runs nothing.
     pub fn served(&self, shard: ShardId) -> Option<Epoch> {
-        Some(self.enter(shard).ok()?.epoch())
+        self.handle.serving().open_under(shard)
     }
 
     /// The state of a shard by the names of workloads; none unless it is served here under just this epoch.

@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
+use super::admin_api::health::healthz;
 use super::calls::CALL_PREFIX;
 use super::connection::{self, Carrier};
-use super::routes::healthz;
 use super::serve::bounds;
 use crate::config::NodeConfig;
 use crate::problem::{Code, Problem};

@@ -7,8 +7,8 @@
 //! | handlers | are for |
 //! |---|---|
 //! | [`calls`] | clients of workloads: calls, messages, wasi:http, feeds and sockets |
-//! | [`admin_api`] | the operations of `shardloom-api`, whose requests [`asked`] reads |
-//! | [`page`] | the address for people |
+//! | [`admin_api`] | health, metrics and the admin API, whose requests [`asked`] reads |
+//! | `page` | the address for people |
 
 mod access_log;
 pub mod admin_api;

@@ -1,29 +1,22 @@
 //! All routes of a node: the operations of `shardloom-api`, each with its handler.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::extract::{Request, State};
-use axum::http::{StatusCode, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::Uri;
 use axum::routing::get;
 use shardloom_api as api;
-use shardloom_objects::rows::Kind;
 
 use super::admin_api::{
-    access, audit, backup, certificates, components, events, logs, nodes, place, plans, repair, restore,
-    secrets, settings, status, timers, traffic, weigher, why, workloads,
+    access, audit, backup, certificates, components, events, health, logs, nodes, place, plans, repair,
+    restore, secrets, settings, status, timers, traffic, weigher, why, workloads,
 };
-use super::auth::{CATCH_UP_MAX, Open};
+use super::auth::Open;
 use super::calls::live::questions;
 use super::calls::{self, login, messages, web};
-use super::connection::Peer;
 use super::entrance::Entrance;
 use super::page;
 use super::table::Table;
-use crate::objects::timers::troubles::count_rows;
-use crate::operate::status::fullness;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -59,9 +52,9 @@ pub fn table(server: Arc<NodeServer>) -> Table {
         .serve_under("/v1/sent/{*rest}", &api::messages::FATE, messages::fate)
         .serve_under("/w/{*rest}", &api::calls::WEB, web::serve)
         .serve_under("/.well-known/oauth-protected-resource/{*rest}", &api::calls::LOGIN, login::login)
-        .serve(&api::health::HEALTHZ, healthz)
-        .serve(&api::health::READYZ, readyz)
-        .serve(&api::health::METRICS, metrics);
+        .serve(&api::health::HEALTHZ, health::healthz)
+        .serve(&api::health::READYZ, health::readyz)
+        .serve(&api::health::METRICS, health::metrics);
     let table = watching(table);
     let table = deploying(table);
     let table = administration(table);
@@ -155,55 +148,6 @@ fn backups(table: Table) -> Table {
         .answer(&api::restore::NOTE, restore::note)
         .serve(&api::restore::ROWS, restore::shard)
         .answer(&api::restore::END, restore::end)
-}
-
-pub(super) async fn healthz() -> &'static str {
-    "ok\n"
-}
-
-/// Of what an asker calls itself, so much tells it from others on its machine.
-const AGENT_CHARS_MAX: usize = 80;
-
-/// Ready is a node that serves: it has a lease, a map, and is not about to end.
-async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
-    let from = request.extensions().get::<Peer>().map(|Peer(address)| address.ip());
-    let agent = request.headers().get(header::USER_AGENT).map(|agent| agent.as_bytes());
-    let agent = agent.map(|agent| String::from_utf8_lossy(agent).chars().take(AGENT_CHARS_MAX).collect());
-    server.probes.asks((from, agent.unwrap_or_default()), server.is_ending(), Instant::now());
-    let ends = server.is_ending();
-    // All nodes are without one for a moment while another leads. If they said so, balancers that believe the
-    // first answer would send requests nowhere, and here they wait.
-    let until = tokio::time::Instant::now() + if ends { Duration::ZERO } else { CATCH_UP_MAX };
-    let view = server.cluster.view_when(|view| view.lease_live, until).await;
-    let reason = if ends {
-        "the node is about to end"
-    } else if !view.lease_live {
-        "the node has no lease"
-    } else if view.epoch().0 == 0 {
-        "no shard map is committed"
-    } else if !server.has_components() {
-        "what is deployed is still being compiled"
-    } else {
-        return "ready\n".into_response();
-    };
-    (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response()
-}
-
-async fn metrics(State(server): State<Arc<NodeServer>>) -> Response {
-    let reading = Arc::clone(&server);
-    // It may wait for the disk. If it fails, the figures are those of the scrape before.
-    let _ = tokio::task::spawn_blocking(move || observe_states(&reading)).await;
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([("content-type", kind)], server.metrics.to_text()).into_response()
-}
-
-fn observe_states(server: &NodeServer) {
-    let given_up = [
-        count_rows(server, &server.router.undelivered.given_up, Kind::MessageGivenUp as u8),
-        count_rows(server, &server.router.agenda.given_up, Kind::TimerGivenUp as u8),
-    ];
-    let used = fullness::own(server).into_iter().map(|one| (one.workload.clone(), fullness::share(&one)));
-    server.metrics.workloads.observe_states(given_up, &used.collect());
 }
 
 async fn unknown_route(uri: Uri) -> Problem {

@@ -1,4 +1,7 @@
 //! The components of this node: here, compiled and ready, or fetched from a peer that has them.
+//!
+//! Beside them is what guests use: [`outgoing`] requests, [`secrets`], and their [`log_lines`], of which
+//! `failure_file` keeps the failures over a restart.
 
 pub(crate) mod failure_file;
 pub mod log_lines;

@@ -114,7 +114,7 @@ pub async fn own_objects(server: &NodeServer, ask: &ObjectsAsk) -> Result<Object
             Some(after) if *after >= ask.prefix => object::after(after),
             _ => object::from(&ask.prefix),
         };
-        if let Some(object) = first(&*state, ask, &start).map_err(|error| error.to_string())? {
+        if let Some(object) = first(&state, ask, &start).map_err(|error| error.to_string())? {
             next.push(Reverse((object, states.len())));
         }
         states.push(state);
@@ -124,7 +124,7 @@ pub async fn own_objects(server: &NodeServer, ask: &ObjectsAsk) -> Result<Object
     }
     let mut objects = Vec::new();
     while let Some(Reverse((object, of))) = next.pop().filter(|_| objects.len() < ask.limit) {
-        let after = first(&*states[of], ask, &object::after(&object));
+        let after = first(&states[of], ask, &object::after(&object));
         if let Some(object) = after.map_err(|error| error.to_string())? {
             next.push(Reverse((object, of)));
         }

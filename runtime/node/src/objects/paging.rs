@@ -78,7 +78,7 @@ pub async fn own<T: Row>(
     for shard in server.cluster.view().map.shards() {
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
-        let rows = first(&*state).map_err(|error| error.to_string())?;
+        let rows = first(&state).map_err(|error| error.to_string())?;
         found.extend(rows.into_iter().map(|row| (row.place(), row)));
         while found.len() > limit {
             found.pop_last();

@@ -6,7 +6,7 @@
 //! | what runs | [`deploy`], [`versions`], [`undeploy`], [`secrets`], [`components`] |
 //! | what is kept | [`backup`] and restore, [`state`] and its deletion, [`repair`] |
 //! | where shards are | [`plans`], [`weigh`] |
-//! | tokens | [`expired_tokens`], [`rescue_token`] |
+//! | tokens | `expired_tokens`, [`rescue_token`] |
 //! | how it all fares | [`status`] |
 
 pub mod backup;

@@ -86,7 +86,6 @@ pub struct NodeServer {
     pub(crate) certificate: Arc<CertificateEnd>,
     pub(crate) shutdown: Shutdown,
     has_components: AtomicBool,
-    tasks: TaskTracker,
     /// Changes of several steps, which go on where their clients have gone.
     begun: TaskTracker,
 }
@@ -101,13 +100,12 @@ impl NodeServer {
         timings: Timings,
     ) -> Arc<NodeServer> {
         let guests = Arc::new(Guests::new(host, Arc::clone(&cluster)));
-        let tasks = TaskTracker::new();
         let router = CallRouter::new(
             Arc::clone(&cluster),
             Arc::clone(&guests),
             Arc::clone(&metrics),
             &limits,
-            tasks.clone(),
+            TaskTracker::new(),
         );
         let admission = Admission::new(Arc::clone(&router.bounds));
         Arc::new(NodeServer {
@@ -132,7 +130,6 @@ impl NodeServer {
             certificate: Arc::default(),
             shutdown: Shutdown::default(),
             has_components: AtomicBool::new(false),
-            tasks,
             begun: TaskTracker::new(),
         })
     }
@@ -201,10 +198,5 @@ impl NodeServer {
     /// Ends when [`NodeServer::finish`] is called.
     pub(crate) fn closing(&self) -> &CancellationToken {
         &self.shutdown.close
-    }
-
-    /// How many shard tasks there are now.
-    pub fn shard_tasks(&self) -> usize {
-        self.tasks.len()
     }
 }

@@ -15,7 +15,7 @@ const PAUSES_MAX: u32 = 2;
 const FIRST_PAUSE_MAX: Duration = Duration::from_secs(3);
 /// And for this long besides, since no clock is exact.
 const LATE_MAX: Duration = Duration::from_millis(500);
-/// ReadinessProbes that are remembered. More are no balancers.
+/// Askers that are remembered. More are no balancers.
 const ASKERS_MAX: usize = 256;
 
 /// By address, and by what they call themselves: several may be on one machine.

@@ -96,7 +96,7 @@ pub struct View {
     pub leases_outlasted: Duration,
     /// Nodes without room on their disks.
     pub full: BTreeSet<NodeId>,
-    /// Whether this node holds a live lease. A hint: [`Permit`](crate::cluster::Permit) is what counts.
+    /// Whether this node holds a live lease. A hint: a call's permit is what counts.
     pub lease_live: bool,
     /// Whether it has had one since it began: then it knows whom it has let in, up to some moment.
     pub lease_had: bool,

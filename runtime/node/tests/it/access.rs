@@ -196,7 +196,10 @@ async fn a_token_is_listed_without_its_secret_and_good_until_it_is_revoked() {
     let list = client.admin("GET", "/v1/admin/access", b"").await;
     assert!(!list.text().contains(&secret));
     assert_eq!(list.json()[0]["name"], "board");
-    assert_eq!((&list.json()[1]["name"], &list.json()[1]["role"]), (&json!("founder"), &json!("admin")));
+    let founder = &list.json()[1];
+    let fields: Vec<&String> = founder.as_object().unwrap().keys().collect();
+    assert_eq!(fields, ["name", "role", "since", "since_at", "since_at_unix_ms"]);
+    assert_eq!((&founder["name"], &founder["role"]), (&json!("founder"), &json!("admin")));
 
     let again = json!({ "name": "board", "role": "admin" }).to_string();
     client.admin("POST", "/v1/admin/access", again.as_bytes()).await.problem(409, "refused", "no");

@@ -199,7 +199,8 @@ async fn the_audit_names_the_token_what_was_done_and_what_was_refused() {
     client.send("DELETE", "/v1/admin/access/ci", &as_ci, b"").await.problem(403, "forbidden", "no");
     client.admin("POST", "/v1/admin/step-down", b"").await.json();
 
-    until("the second node has it all", || world.view(1).applied >= world.view(0).applied).await;
+    let last = world.handle(0).applied().read().last.unwrap().index;
+    until("the second node has it all", || world.view(1).applied >= last).await;
     let reply = world.client(1).admin("GET", &format!("/v1/audit?since={before}"), b"").await;
     assert!(!reply.text().contains(secret), "the secret is nowhere: {}", reply.text());
     let audit = reply.json();

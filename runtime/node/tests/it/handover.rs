@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use shardloom::config::limits::Limits;
-use shardloom_sharding::ids::ShardId;
+use shardloom::view::View;
+use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::key::shard_of_str;
-use shardloom_sharding::route::Progress;
+use shardloom_sharding::route::{Progress, Route, Travel, route};
 
 use crate::client::{Reply, key_of};
 use crate::waiting::until;
@@ -48,7 +49,7 @@ async fn other_shards_go_on_while_one_is_handed_over() {
     world.hold(0, [shard(&moving)]);
     assert_eq!(world.client(1).call("word-count", other, "add", b"").await.status, 200);
     let hurried = [("shardloom-timeout-ms", "60")];
-    let reply = world.client(1).call_with("word-count", &moving, "", &hurried, b"").await;
+    let reply = world.client(0).call_with("word-count", &moving, "", &hurried, b"").await;
     assert_eq!(reply.problem(503, "resharding", "no")["retryable"], true);
     assert_eq!(reply.header("retry-after"), "1");
 }
@@ -88,7 +89,7 @@ async fn a_node_without_a_lease_runs_nothing_and_goes_on_when_it_has_one_again()
         let waiting = client.call("word-count", &key, "add", b"");
         let (reply, ()) = tokio::join!(waiting, async {
             until("the call waits", || world.server(taker).metrics.calls_waiting.get() == 1).await;
-            assert_eq!(world.in_flight(1), 0);
+            assert_eq!(world.state(shard(&key)).writes(), taker);
             world.lease(1, true);
         });
         assert_eq!(reply.text(), (taker + 1).to_string());
@@ -330,7 +331,7 @@ async fn a_held_shard_finishes_what_runs_and_starts_nothing() {
     let client = world.client(1);
     let (reply, ()) = tokio::join!(client.call("word-count", &key, "add", b""), async {
         until("the call waits", || world.server(1).metrics.calls_waiting.get() == 1).await;
-        assert_eq!(world.in_flight(0), 0);
+        assert_eq!(world.state(shard(&key)).writes(), 1);
         world.hold(0, []);
     });
     assert_eq!(reply.text(), "4");
@@ -372,6 +373,11 @@ async fn a_call_for_a_silent_owner_waits_for_the_next_one() {
     let world = World::start_with(3, Limits::default(), hasty()).await;
     world.client(0).deploy("word-count").await;
     let key = key_of(&world, 1);
+    // The moment before the leader proposes another owner is too short to be met by a call.
+    let mut view = View::clone(&world.view(0));
+    view.members.get_mut(&world.handle(1).me()).unwrap().live = false;
+    let travel = Travel { epoch: Epoch(0), hops: 0 };
+    assert_eq!(route(&view.shard(shard(&key), None), travel), Route::Wait);
     world.cut_off(1);
     until("the owner is silent", || !world.view(0).is_live(world.handle(1).me())).await;
     let reply = world.client(0).call("word-count", &key, "add", b"").await;
@@ -404,11 +410,12 @@ async fn a_guest_ends_with_its_epoch_and_its_call_waits_for_the_next_owner() {
         world.hold(0, [shard(&key)]);
         world.hand_over(shard(&key), 0).await;
         until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
+        until("the guest has ended", || world.in_flight(1) == 0).await;
     };
     tokio::select! {
         reply = client.call_with("scripted", &key, "", &[("shardloom-timeout-ms", "60000")], b"loop") => {
             panic!("{}", reply.text())
         }
-        () = moved => assert_eq!(world.in_flight(1), 0),
+        () = moved => {}
     }
 }

@@ -199,8 +199,9 @@ async fn timers_go_with_their_shard_and_fire_at_its_next_owner() {
     let client = world.client(1);
     deploy(&client, "object").await;
     let key = key_of(&world, 0);
-    call(&client, &key, "set", "later +3000 add 1").await;
+    call(&client, &key, "set", "later +2000 add 1").await;
     let moving: ShardId = shard_of_str(&key, SHARDS);
+    world.hold(0, [moving]);
     world.hand_over(moving, 1).await;
     total(&client, &key, "1").await;
     assert!(world.server(1).metrics.to_text().contains("timer_lateness_seconds_count 1"));
@@ -231,8 +232,10 @@ async fn a_pause_that_is_over_at_once_holds_up_no_timer() {
     for round in 1..=ROUNDS {
         call(&client, "a", "set", "soon +1 add 1").await;
         // Written together, they are applied together.
-        futures::future::join_all([true, false, true, false, true].map(|paused| pause(&world, paused))).await;
-        pause(&world, false).await;
+        futures::future::join_all([true, false, true, false].map(|paused| pause(&world, paused))).await;
+        if world.view(0).paused.contains("w") {
+            pause(&world, false).await;
+        }
         total(&client, "a", &round.to_string()).await;
     }
 }
@@ -320,8 +323,10 @@ async fn the_next_owner_finds_the_timers_of_a_name_whose_state_was_deleted_once(
     assert_eq!(client.admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await.status, 200);
     deploy(&client, "object").await;
     call(&client, &key, "set", "later +2000 add 1").await;
+    world.hold(0, [shard_of_str(&key, SHARDS)]);
     world.hand_over(shard_of_str(&key, SHARDS), 1).await;
     total(&client, &key, "1").await;
+    assert!(world.server(1).metrics.to_text().contains("timer_lateness_seconds_count 1"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,7 +31,8 @@ impl Drills {
 }
 
 impl ServingTable {
-    /// For tests: holds a shard as before a hand-over, or lets it go on. A new epoch lets it go on, too.
+    /// For tests: holds a shard as before a hand-over, or lets it go on. The hold also ends when this node
+    /// stops serving the shard.
     pub fn withhold_shard(&self, shard: ShardId, withheld: bool) {
         self.hold(shard, withheld);
         self.bump();

@@ -3,8 +3,8 @@
 //!
 //! | the shard is | the call goes by |
 //! |---|---|
-//! | served here | [`dispatch`] |
-//! | served elsewhere | [`forward`], answered in `from_peer`; by [`detours`] if the owner is out of reach |
+//! | served here | [`mod@dispatch`] |
+//! | served elsewhere | [`mod@forward`], answered in `from_peer`; by [`detours`] if the owner is out of reach |
 //! | not served | [`wait`] |
 //!
 //! A call with streamed bodies leaves by [`stream_out`] and arrives by [`stream_in`]. In a cluster of older

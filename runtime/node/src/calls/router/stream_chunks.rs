@@ -1,5 +1,5 @@
-//! How a call with streamed bodies goes over a [`Pipe`](crate::cluster::Pipe): first the message that every
-//! call begins and ends with, then the body behind it, in parts.
+//! How a call with streamed bodies goes over a [`Tunnel`](shardloom_transport::Tunnel): first the message
+//! that every call begins and ends with, then the body behind it, in parts.
 //!
 //! ```text
 //! each part    | bytes, 4, little-endian | the bytes |     a body is whole if an empty one ends it

@@ -285,7 +285,7 @@ impl ShardTask {
     /// Whether no earlier attempt has carried the call out.
     fn is_new(&self, job: &Job) -> bool {
         let is_new = |state: &ShardState| matches!(state.earlier(job.id), Ok(Earlier::Nothing));
-        job.attempt == Attempt::First || self.opened.as_ref().is_some_and(|opened| is_new(&*opened.state))
+        job.attempt == Attempt::First || self.opened.as_ref().is_some_and(|opened| is_new(&opened.state))
     }
 
     /// Where a call that begins now is counted.

@@ -1,6 +1,6 @@
-//! The handlers of the admin API, one file for each topic of `shardloom-api`. They read requests and make
-//! replies; [`operate`](crate::operate) does the work. [`neighbours`] asks other nodes for their part of a
-//! reply.
+//! The handlers of the admin API, by the topics of `shardloom-api`, [`health`] among them. They read requests
+//! and make replies; [`operate`](crate::operate) does the work. [`neighbours`] asks other nodes for their
+//! part of a reply.
 //!
 //! A new operation is declared in `shardloom-api`, handled here, and named in [`routes`](super::routes).
 
@@ -10,6 +10,7 @@ pub mod backup;
 pub mod certificates;
 pub mod components;
 pub mod events;
+pub mod health;
 pub mod logs;
 pub mod neighbours;
 pub mod nodes;

@@ -1,4 +1,11 @@
 //! Connections: accepted up to a bound, served by hyper, closed so that the last reply still arrives.
+//!
+//! | file | sees to |
+//! |---|---|
+//! | `listener`, `tls`, `descriptors` | the port, HTTPS, and how many connections fit |
+//! | `http_version`, `malformed` | HTTP/2 or HTTP/1.1, and what is neither |
+//! | `idle`, `paced`, `unread` | clients that stand still, read slowly, or send a body that nobody reads |
+//! | `takeover` | connections that become feeds or sockets |
 
 pub(crate) mod descriptors;
 pub(crate) mod http_version;

@@ -76,7 +76,7 @@ pub async fn read_here(server: &NodeServer, ask: ReadShard) -> Result<ShardPart,
             "a backup of this shard is given up: it is written to so much faster than its state is read");
         return Err(TransferRefusal::Busy);
     }
-    let rows = read_rows(&*reading.state, &reading.next.1).await?;
+    let rows = read_rows(&reading.state, &reading.next.1).await?;
     let failed = |error: &dyn std::fmt::Display| TransferRefusal::Failed(error.to_string());
     let Some(after) = rows.last().map(|row| shardloom_objects::rows::after(&row.key)) else {
         bytes.put(reading.encoder.end());

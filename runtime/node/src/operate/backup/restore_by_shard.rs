@@ -57,7 +57,7 @@ pub async fn restore_here(server: &NodeServer, step: RestoreShard) -> Result<Res
     let RestoreShard { shard, backup, step } = step;
     let here = Restored::enter(server, shard)?;
     let refused = |reason: &str| Err(TransferRefusal::Refused(reason.to_owned()));
-    let found = read_mark(&*here.state)?;
+    let found = read_mark(&here.state)?;
     let (batches, stage) = match (found, step) {
         (_, RestoreStep::Begin)
             if nothing_deployed(&server.cluster.view()).is_ok() && !keeps(&here).await? =>

@@ -196,7 +196,7 @@ fn against(view: &View, current: &Workload, spec: &WorkloadSpec, reach: Reach, l
 /// It would not run. As [`deploy`].
 pub async fn try_everywhere(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Tried, Problem> {
     check(name, spec)?;
-    let by = confirm(server, &trials(name, spec)).await?;
+    let by = compile_everywhere(server, &trials(name, spec)).await?;
     let notes = fits(server, name, spec).await?;
     if let Some(function) = spec.shard_function {
         sample_keys::agree(server, function, &by).await?;
@@ -385,7 +385,7 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
 ///
 /// # Errors
 /// `bad-request` if a component does not fit; `not-confirmed` if a node that is still live does not confirm.
-pub async fn confirm(server: &NodeServer, trials: &[Trial]) -> Result<Vec<NodeId>, Problem> {
+pub async fn compile_everywhere(server: &NodeServer, trials: &[Trial]) -> Result<Vec<NodeId>, Problem> {
     let deadline = Instant::now() + server.deploy_deadline();
     // Here first: what is wrong with a component shows at once, and the others can fetch it from here.
     for trial in trials {

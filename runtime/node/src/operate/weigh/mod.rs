@@ -80,7 +80,7 @@ pub struct Weighed {
 /// As a deploy; a weigher that is set but gives no weights is an error too, and shows as the alarm.
 pub async fn set(server: &NodeServer, by: &AllowedAct, choice: Choice) -> Result<WeightsOutline, Problem> {
     if let Choice::Component(component) = choice {
-        deploy::confirm(server, &[trial(component)]).await?;
+        deploy::compile_everywhere(server, &[trial(component)]).await?;
     }
     // The leader, which is to run it, may be another node.
     let command = ControlCommand::SetWeigher(SetWeigher { component: choice.digest() });

@@ -11,7 +11,7 @@ use shardloom_transport::Tunnel;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// How a node answers its peers.
+/// How a node answers the requests of its peers. Streamed calls always pass.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
     Up,

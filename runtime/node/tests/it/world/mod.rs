@@ -296,7 +296,8 @@ impl World {
 
     /// Stalls the thread of a node's cluster, as a disk that stands still does, until the value is dropped.
     pub(crate) async fn stall(&self, node: usize) -> impl Drop {
-        let ((go_on, stalls), (begin, begun)) = (mpsc::channel::<()>(), tokio::sync::oneshot::channel());
+        let ((go_on, stalls), (begin, begun)) =
+            (mpsc::sync_channel::<()>(0), tokio::sync::oneshot::channel());
         self.nodes[node].threads.runtime().spawn(async move {
             let _ = begin.send(());
             let _ = stalls.recv();

@@ -17,7 +17,7 @@ fn at_level(level: u64, nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<
 
 #[test]
 fn a_call_writes_as_much_as_it_always_could_and_no_more() {
-    at_level(8, 1, |cluster| {
+    at_level(6, 1, |cluster| {
         cluster.deploy("scripted", "w", &[])?;
         let script = |script: &str| cluster.call(0, "w", "a", "", script.as_bytes());
         let rows = |count| (0..count).map(|row| format!("set-bytes row-{row} 40000\n")).collect::<String>();
