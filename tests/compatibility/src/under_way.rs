@@ -90,12 +90,15 @@ pub fn carry_out(line: &CommandLine) -> Result<()> {
             })?;
         }
     }
-    for workload in ["shop", "billing"] {
-        let left = run(&["messages", workload])?;
-        ensure!(left.trim() == "no messages", "{left}");
-    }
-    let (given_up, timers) = (run(&["messages", "shop", "--given-up"])?, run(&["timers", "rooms"])?);
-    ensure!(given_up.matches("refusing").count() == 1, "{given_up}");
-    ensure!(timers.matches(" far ").count() == KEYS, "{timers}");
-    Ok(())
+    // The leader may still be balancing, and a list lacks the shards that move at that moment.
+    until("the lists of all shards", READY_MAX, || {
+        for workload in ["shop", "billing"] {
+            let left = run(&["messages", workload])?;
+            ensure!(left.trim() == "no messages", "{left}");
+        }
+        let (given_up, timers) = (run(&["messages", "shop", "--given-up"])?, run(&["timers", "rooms"])?);
+        ensure!(given_up.matches("refusing").count() == 1, "{given_up}");
+        ensure!(timers.matches(" far ").count() == KEYS, "{timers}");
+        Ok(())
+    })
 }
