@@ -48,7 +48,11 @@ fn beyond(tree: &Tree, left: &[(&str, usize)]) -> Vec<String> {
     let said = |((folder, allowed), lines): ((&str, usize), Vec<String>)| match lines.len() {
         fewer if fewer < allowed => format!("{folder} has {fewer} wide comments left: say so in width.rs"),
         more => {
-            format!("{} more comment(s) over {COLUMNS_MAX} columns among {}", more - allowed, lines.join(" "))
+            format!(
+                "{} more comment(s) over {COLUMNS_MAX} columns: rewrap among {}",
+                more - allowed,
+                lines.join(" ")
+            )
         }
     };
     judged.map(said).collect()
@@ -70,7 +74,7 @@ mod tests {
         let words = "word ".repeat(22);
         let text = format!("//! Short.\n/// {words}\n//! | {words} |\nconst A: &str = \"{words}\";");
         let tree = Tree::of(&[("old/a.rs", &text)]);
-        assert_eq!(beyond(&tree, &[]), ["1 more comment(s) over 110 columns among old/a.rs:2"]);
+        assert_eq!(beyond(&tree, &[]), ["1 more comment(s) over 110 columns: rewrap among old/a.rs:2"]);
         assert!(beyond(&tree, &[("old/", 1)]).is_empty());
         assert_eq!(beyond(&tree, &[("old/", 2)]), ["old/ has 1 wide comments left: say so in width.rs"]);
     }

@@ -115,9 +115,10 @@ impl World {
 
     /// Gives each shard to the node that tests expect, and begins to count writes.
     async fn arrange(&self) {
-        // A move that the leader has planned before may come in between.
+        /// A move that the leader has planned before may come in between, a few times.
+        const ROUNDS_MAX: usize = 10;
         for round in 0.. {
-            assert!(round < 10, "the leader keeps moving shards");
+            assert!(round < ROUNDS_MAX, "the leader keeps moving shards");
             self.until_settled().await;
             let map = Arc::clone(&self.view(0).map);
             let owners = map.shards().map(|shard| (shard, shard.index() % self.nodes.len()));
