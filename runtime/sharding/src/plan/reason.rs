@@ -58,6 +58,11 @@ impl Reason {
         )
     }
 
+    /// Whether the shard has fewer replicas than configured until the change is committed.
+    pub(crate) fn restores_replica(self) -> bool {
+        self.priority() == 0
+    }
+
     /// The order in which waiting moves start, lowest first: missing replicas, other repairs, rebalancing.
     pub(crate) fn priority(self) -> u8 {
         match self {

@@ -1,7 +1,7 @@
 //! One planned move: which nodes send and receive, and its progress.
 
 use crate::change::Change;
-use crate::ids::{NodeId, Replica};
+use crate::ids::{NodeId, Position, Replica};
 use crate::plan::{Planned, Reason};
 
 use super::super::control::ShardControl;
@@ -68,6 +68,12 @@ impl Move {
         let learns = matches!(self.step, Step::Learning { .. }) && !self.gains.is_empty();
         let nodes = self.gains.iter().map(|gain| gain.node).chain([self.from]);
         nodes.filter(move |_| learns)
+    }
+
+    /// Whether a new replica is waiting for the owner to send its next snapshot.
+    pub(super) fn is_queued(&self) -> bool {
+        let LearnProgress { sent_bytes, whole_bytes, reached, .. } = self.progress;
+        !self.gains.is_empty() && reached == Position(0) && (sent_bytes == 0 || sent_bytes == whole_bytes)
     }
 
     /// How it fares.

@@ -17,6 +17,8 @@ use super::one_move::Move;
 const RETRY_FIRST: Duration = Duration::from_secs(10);
 /// The longest such wait, so that moves continue within minutes after a repair.
 const RETRY_MAX: Duration = Duration::from_secs(600);
+/// The longest wait of a move that replaces a missing replica, because the shard's data is at risk meanwhile.
+const REPAIR_RETRY_MAX: Duration = Duration::from_secs(60);
 /// A move is reported after it was given up this often, because once may be chance.
 const TOLD_FROM: u32 = 2;
 /// The most moves that are reported.
@@ -37,7 +39,8 @@ struct Setback {
 impl Setback {
     fn rest(&self) -> Duration {
         let doublings = self.times.saturating_sub(1).min(RETRY_MAX.as_secs().ilog2());
-        (RETRY_FIRST * (1 << doublings)).min(RETRY_MAX)
+        let longest = if self.reason.restores_replica() { REPAIR_RETRY_MAX } else { RETRY_MAX };
+        (RETRY_FIRST * (1 << doublings)).min(longest)
     }
 }
 

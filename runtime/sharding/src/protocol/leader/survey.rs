@@ -158,6 +158,12 @@ impl<'a> Case<'a> {
         if !self.can_seal(is_live) {
             return None;
         }
+        // Survivors can serve at once. Any other choice waits for a copy of the whole state.
+        let shrunk = self.shrink(&is_worse, &was_stuck);
+        let is_pending = |change: &Change| self.pending.is_some_and(|now| now.replicas == change.replicas);
+        if shrunk.as_ref().is_some_and(|change| avoid.is_none() || !is_pending(change)) {
+            return shrunk;
+        }
         let mut candidates = self.candidates(avoid);
         let has_failed = |replica: &Replica| avoid == Some(replica.node) || was_stuck(replica.node);
         if self.committed.iter().all(|replica| is_live(*replica) && has_failed(replica)) {
@@ -171,16 +177,23 @@ impl<'a> Case<'a> {
         };
         candidates.sort_by_key(|(owner, _)| (was_stuck(*owner), !has_log(*owner), is_worse(*owner)));
         let found = candidates.into_iter().find(|(owner, replicas)| fits(*owner, replicas));
-        // An owner that has reported that it cannot write may well be able to without the unreachable ones.
-        let found = found.or_else(|| {
-            let survivors = self.survivors.clone()?;
-            let rank = |owner: &NodeId| {
-                (was_stuck(*owner), is_worse(*owner), self.committed_owner != Some(*owner), *owner)
-            };
-            let owner = survivors.iter().map(|replica| replica.node).min_by_key(rank)?;
-            Some((owner, survivors))
-        });
-        found.map(|(owner, replicas)| Change { shard: self.shard, base: self.base, owner, replicas })
+        let change = |(owner, replicas)| Change { shard: self.shard, base: self.base, owner, replicas };
+        found.map(change).or(shrunk)
+    }
+
+    /// The change to the surviving replicas. An owner that was stuck is eligible, because it may have been
+    /// waiting for the unreachable replicas.
+    fn shrink(
+        &self,
+        is_worse: &impl Fn(NodeId) -> bool,
+        was_stuck: &impl Fn(NodeId) -> bool,
+    ) -> Option<Change> {
+        let replicas = self.survivors.clone()?;
+        let rank = |owner: &NodeId| {
+            (was_stuck(*owner), is_worse(*owner), self.committed_owner != Some(*owner), *owner)
+        };
+        let owner = replicas.iter().map(|replica| replica.node).min_by_key(rank)?;
+        Some(Change { shard: self.shard, base: self.base, owner, replicas })
     }
 
     /// Possible proposals, best first. An unreachable node loses ownership, never its replica, so the
@@ -318,6 +331,28 @@ mod tests {
     #[test]
     fn of_three_replicas_the_one_that_can_serve_is_found() {
         assert_eq!(owners(&asked(&[1, 2, 3], &[], 2)), [2, 3], "the first two lack its state");
+    }
+
+    #[test]
+    fn survivors_are_preferred_to_a_new_replica() {
+        let set = |nodes: &[u64]| nodes.iter().copied().map(replica).collect::<Replicas>();
+        let (shard, base, owner) = (ShardId(1), Epoch(1), NodeId(1));
+        let planned = Change { shard, base, owner, replicas: set(&[1, 2, 3]) };
+        for trouble in [None, Some(Trouble::Lost), Some(Trouble::Stuck(owner))] {
+            let case = Case {
+                shard,
+                base,
+                committed: set(&[1, 2]),
+                committed_owner: Some(owner),
+                pending: None,
+                planned: Some(&planned),
+                trouble,
+                survivors: Some(set(&[1])),
+                takers: &[],
+            };
+            let chosen = case.choose(&|replica: Replica| replica.node != NodeId(2), |_| false, |_| false);
+            assert_eq!(chosen.unwrap().replicas, set(&[1]), "{trouble:?}");
+        }
     }
 
     #[test]

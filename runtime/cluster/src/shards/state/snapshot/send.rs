@@ -131,17 +131,22 @@ impl SnapshotSource {
         let random = getrandom::u64().map_err(|error| StateError::Random(error.to_string()));
         let (transfer, mut digest) = (random?, RowDigest::default());
         let (mut start, mut sent, mut row_bytes) = (Some(Bytes::new()), 0, 0);
+        let mut unsent = Vec::new();
         for number in 0.. {
-            let Some(from) = start.take() else { break };
-            let (db, copy) = (self.db.clone(), current.copy);
-            let (rows, next) = blocking(move || read_part(&db, copy, from)).await?;
+            if unsent.is_empty() {
+                let Some(from) = start.take() else { break };
+                let (db, copy) = (self.db.clone(), current.copy);
+                (unsent, start) = blocking(move || read_part(&db, copy, from)).await?;
+            }
+            let rows = take_rows(&mut unsent, self.pace.part_bytes());
             // After the reading: no row of a copy is deleted while it is in use.
             if self.seals.of(at.shard) != at.epoch || self.db.current(at.shard).copy != current.copy {
                 return Err(NotSent::Sealed);
             }
             digest.take(&rows);
             row_bytes += rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
-            let end = next.is_none().then(|| digest.end(current.meta.encode()));
+            let is_last = start.is_none() && unsent.is_empty();
+            let end = is_last.then(|| digest.end(current.meta.encode()));
             let part = envelope::encode(Kind::Snapshot, &SnapshotPart { at, transfer, number, rows, end })?;
             sent += part.len();
             self.pace.wait(part.len()).await;
@@ -149,7 +154,6 @@ impl SnapshotSource {
             let verdict: PartVerdict = envelope::decode(Kind::SnapshotReply, &answer)?;
             verdict.map_err(NotSent::Refused)?;
             self.report(to, at, &current.meta, row_bytes).await;
-            start = next;
         }
         Ok(sent)
     }
@@ -191,6 +195,17 @@ fn read_part(db: &StateDb, copy: Copy, mut start: Bytes) -> Result<Part, StateEr
     Ok((rows, Some(start)))
 }
 
+/// Removes rows from the front until they amount to `bytes`, or none are left.
+fn take_rows(rows: &mut Vec<(Bytes, Bytes)>, bytes: usize) -> Vec<(Bytes, Bytes)> {
+    let mut total = 0;
+    let last = rows.iter().position(|(key, value)| {
+        total += key.len() + value.len();
+        total >= bytes
+    });
+    let rest = last.map(|last| rows.split_off(last + 1)).unwrap_or_default();
+    std::mem::replace(rows, rest)
+}
+
 /// Bounds the bytes that all snapshots together send in a second.
 #[derive(Debug)]
 pub(crate) struct Pace {
@@ -209,6 +224,11 @@ impl Pace {
         self.bytes_per_second.store(bytes_per_second.max(1), Ordering::Relaxed);
     }
 
+    /// Limits a part to one second of sending, so that a slow transfer reports its progress in time.
+    fn part_bytes(&self) -> usize {
+        usize::try_from(self.bytes_per_second.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
+    }
+
     /// Waits until so many bytes may be sent.
     async fn wait(&self, bytes: usize) {
         let start = {
@@ -219,5 +239,25 @@ impl Pace {
             start
         };
         tokio::time::sleep_until(start.into()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_exceed_their_size_by_less_than_a_row() {
+        let all: Vec<(Bytes, Bytes)> = (0..50).map(|n| (vec![n].into(), vec![0; n.into()].into())).collect();
+        for size in 1..1_400 {
+            let (mut unsent, mut sent) = (all.clone(), Vec::new());
+            while !unsent.is_empty() {
+                let part = take_rows(&mut unsent, size);
+                let (_, before_last) = part.split_last().expect("a part has a row");
+                assert!(before_last.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() < size);
+                sent.extend(part);
+            }
+            assert_eq!(sent, all);
+        }
     }
 }

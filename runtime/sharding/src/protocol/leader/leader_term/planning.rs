@@ -47,12 +47,12 @@ impl LeaderTerm {
             let orphan = owner.is_none_or(|owner| !is_live(owner));
             let pending = control.pending(shard);
             let survivors = survivors(control.committed().replicas(shard), &is_live, is_given_up);
+            let held = || control.committed().replicas(shard);
+            let reachable = held().filter(|replica| is_live(*replica)).count();
+            if reachable < held().len() && reachable < write_quorum(held().len()) {
+                unavailable.push(shard);
+            }
             if trouble.is_none() && pending.is_none() && !orphan && survivors.is_none() {
-                let held = control.committed().replicas(shard);
-                let needed = write_quorum(held.len());
-                if held.filter(|replica| is_live(*replica)).count() < needed {
-                    unavailable.push(shard);
-                }
                 continue;
             }
             let case = Case::of(control, shard, &planned, trouble, survivors, &takers);
@@ -81,6 +81,7 @@ impl LeaderTerm {
             }
         }
         self.outlook.live = live;
+        unavailable.dedup();
         if unavailable != self.outlook.unavailable {
             self.outlook.unavailable.clone_from(&unavailable);
             commands.push(LeaderCommand::Alarm(Alarm::Unavailable { shards: unavailable }));
