@@ -118,3 +118,15 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     ];
     vec![commands.concat()]
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn carry_may_change_the_size_of_an_entry() {
+        let (append, carry, truncate) = ([1, 1, 1, 0, 0], [7, 1, 2, 0, 200], [2, 1, 2, 0, 0]);
+        let second = [1, 1, 2, 0, 0];
+        assert!(run(&[append, second, carry, truncate, [END_BATCH, 0, 0, 0, 0]].concat()));
+    }
+}

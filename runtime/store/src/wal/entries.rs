@@ -93,8 +93,9 @@ impl Entries {
     pub(crate) fn replace(&mut self, index: u64, place: Place) -> Option<Place> {
         let slot = self.slot(index)?;
         let old = std::mem::replace(&mut self.places[slot], place);
-        if old == Place::Hole {
-            self.bytes += disk_bytes(place, None);
+        // A queued entry is already counted with the size that it has on disk.
+        if !matches!(old, Place::Queued(_)) {
+            self.bytes = self.bytes - disk_bytes(old, None) + disk_bytes(place, None);
         }
         Some(old)
     }
