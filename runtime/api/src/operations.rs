@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use shardloom_control::TokenRole::Admin;
+use shardloom_control::TokenRole::{Admin, Reader};
 
 use crate::endpoint::About::Cluster;
 use crate::endpoint::{Endpoint, Verb};
@@ -10,9 +10,9 @@ use crate::words::words;
 
 const PATH: &str = "/v1/admin/operations";
 
-/// Lists operations.
+/// Lists operations. Only admins see their `token`, `directory` and `options`.
 pub const LIST: Endpoint<(), (), OperationList> =
-    Endpoint::new(Verb::Get, PATH, (Admin, Cluster), "List running and recently ended operations");
+    Endpoint::new(Verb::Get, PATH, (Reader, Cluster), "List running and recently ended operations");
 
 /// Starts a backup or a conversion. A restore starts with `POST /v1/admin/restore`.
 pub const START: Endpoint<(), StartOperation, AdminOperation> =

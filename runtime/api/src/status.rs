@@ -115,6 +115,8 @@ pub struct ShardTotals {
     pub served: u32,
     /// The number of unavailable shards.
     pub unavailable: u32,
+    /// The number of shards with fewer replicas than configured.
+    pub under_replicated: u32,
 }
 
 impl ShardTotals {

@@ -23,6 +23,13 @@ pub const CHANGE: Endpoint<(), Change, Acted> = Endpoint::new(
     (Admin, Workload),
     "Run a timer now, or delete it",
 );
+/// Runs or deletes several timers, with one audit entry.
+pub const CHANGE_MANY: Endpoint<(), ManyTimers, TimersChanged> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/timers/many",
+    (Admin, Workload),
+    "Run or delete several timers, in the given order",
+);
 /// Has them stand still.
 pub const PAUSE: Endpoint<(), (), Acted> = Endpoint::new(
     Verb::Post,
@@ -108,6 +115,7 @@ word_of! {
 /// A request to run or delete a timer.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(inline)]
 pub struct Change {
     /// The key that the timer calls.
     pub key: String,
@@ -119,6 +127,22 @@ pub struct Change {
     /// as not found, and a timer with a next due time is not deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub given_up: bool,
+}
+
+/// A request to run or delete several timers.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ManyTimers {
+    /// Up to 100 changes. Timers that are not found are skipped.
+    pub changes: Vec<Change>,
+}
+
+/// The result of running or deleting several timers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TimersChanged {
+    /// The number of timers that were found and changed.
+    pub changed: usize,
 }
 
 words! {

@@ -53,9 +53,7 @@ pub fn removal_warning(nodes: &[Node], replicas: u32, id: &str) -> Option<String
         losses.push(match live {
             0 => "no live node is left".to_owned(),
             1 => "one live node is left, and its failure would stop the cluster".to_owned(),
-            _ => format!(
-                "{live} live nodes are left with a single voter, whose failure would stop the cluster"
-            ),
+            _ => format!("{live} live nodes are left, and one more failure can stop the cluster"),
         });
     } else if after.node_failures < before.node_failures {
         let (before, after) = (before.node_failures, after.node_failures);
@@ -98,7 +96,7 @@ mod tests {
     #[test]
     fn warns_about_lost_node_tolerance() {
         let warning = removal_warning(&nodes("aaa"), 3, "0").unwrap();
-        assert!(warning.contains("a single voter") && warning.contains("2 of 3 replicas"), "{warning}");
+        assert!(warning.contains("one more failure") && warning.contains("2 of 3 replicas"), "{warning}");
         assert_eq!(removal_warning(&nodes("aaaa"), 3, "0"), None);
         let warning = removal_warning(&nodes("aa"), 1, "1").unwrap();
         assert!(warning.contains("one live node") && !warning.contains("replicas"), "{warning}");

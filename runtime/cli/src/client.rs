@@ -359,7 +359,7 @@ impl Client {
 
     /// Tells what holds up a request, where it takes long.
     fn asked(&self, outgoing: &Outgoing<'_>) -> Asked {
-        let server = Arc::new(Mutex::new(String::new()));
+        let server = Arc::new(Mutex::new(self.servers.first().cloned().unwrap_or_default()));
         let (agents, asked) = (self.agents.clone(), Arc::clone(&server));
         let token = self.token.clone().filter(|_| outgoing.authorized == Authorized::Always);
         let wait = Wait::begin(move |look_max| {

@@ -64,6 +64,7 @@ mod restore_partial;
 mod restore_rest;
 mod restore_steps;
 mod restore_versions;
+mod restore_whole;
 mod rollback;
 mod row_pattern;
 pub mod screen;

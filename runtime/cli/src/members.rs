@@ -1,5 +1,6 @@
 //! `shardloom node add|drain|remove|quarantine|release`: who is a member, and who may own shards.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use anyhow::bail;
 use clap::Subcommand;
 use serde::Serialize;
 use shardloom_api::Endpoint;
-use shardloom_api::nodes::{self, Changed, Node, NodeRole, Quarantine, Removal};
+use shardloom_api::nodes::{self, Changed, Node, NodeRole, NodeState, Quarantine, Removal};
 use shardloom_api::status::{STATUS, Status};
 use shardloom_api::tolerance::removal_warning;
 
@@ -115,11 +116,22 @@ impl Member {
         let changed = match &self {
             Self::Add { .. } => act(&client, &nodes::ADD, node, &(), &())?,
             Self::Drain { wait, yes, .. } => {
-                ask_first(&client, *yes, |status| tolerance_warning(status, node))?;
+                let mut warned = None;
+                ask_first(&client, *yes, |status| {
+                    warned = tolerance_warning(status, node);
+                    warned.clone()
+                })?;
                 let bar =
                     progress::wait(format!("draining node {node}, after transferring leadership if needed"));
                 let changed = act(&client, &nodes::DRAIN, node, &(), &())?;
                 bar.finish_and_clear();
+                let status = client.read(&STATUS).ok();
+                let loss = status.and_then(|status| warning_after_drain(status.value, node));
+                if let Some(loss) = loss.filter(|loss| Some(loss) != warned.as_ref()) {
+                    output::say(format!(
+                        "shardloom: warning: {loss}. To undo the drain, run `shardloom node add {node}`"
+                    ));
+                }
                 if *wait > 0 {
                     drained(&client, node, Duration::from_secs(*wait))?;
                     note = "; the node is drained and can be stopped and removed (`shardloom node add` \
@@ -167,6 +179,12 @@ fn tolerance_warning(status: &Status, id: &str) -> Option<String> {
     removal_warning(&status.nodes, status.replicas, id).map(|loss| format!("without node {id}, {loss}"))
 }
 
+/// Repeats the check once the drain has started, because concurrent drains do not see each other before that.
+fn warning_after_drain(mut status: Status, id: &str) -> Option<String> {
+    status.nodes.iter_mut().find(|node| node.id == id)?.state = NodeState::Live;
+    tolerance_warning(&status, id)
+}
+
 /// What goes with a node that is removed though it has copies of shards.
 fn last_copies(status: &Status, id: &str) -> Option<String> {
     let held = status.nodes.iter().find(|node| node.id == id)?.shards_held;
@@ -199,7 +217,7 @@ fn ask_first(
 /// Waits until a node owns no shard, holds no replica and has no vote.
 fn drained(client: &Client, id: &str, within: Duration) -> anyhow::Result<()> {
     let end = Instant::now() + within;
-    let mut bar = None;
+    let (mut bar, mut reported) = (None, BTreeSet::new());
     loop {
         let nodes = client.read(&nodes::NODES)?.value;
         let left = nodes.iter().find(|node| node.id == id);
@@ -211,6 +229,11 @@ fn drained(client: &Client, id: &str, within: Duration) -> anyhow::Result<()> {
         if left.is_none_or(Node::is_drained) {
             bar.finish_and_clear();
             return Ok(());
+        }
+        for node in nodes.iter().filter(|node| node.state == NodeState::Silent) {
+            if reported.insert(node.id.clone()) {
+                bar.suspend(|| output::say(unreachable_notice(&node.id)));
+            }
         }
         if Instant::now() >= end {
             bar.finish_and_clear();
@@ -224,9 +247,33 @@ fn drained(client: &Client, id: &str, within: Duration) -> anyhow::Result<()> {
     }
 }
 
+fn unreachable_notice(id: &str) -> String {
+    format!(
+        "shardloom: node {id} is unreachable. The drain may wait until that node is started or removed, or \
+         until replica_grace expires"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn concurrent_drains_are_counted_together() {
+        let node = |(id, state): (usize, NodeState)| Node {
+            id: id.to_string(),
+            state,
+            capacity: 100,
+            ..Node::default()
+        };
+        let warning = |second| {
+            let states = [NodeState::Draining, second, NodeState::Live, NodeState::Live];
+            let nodes = states.into_iter().enumerate().map(node).collect();
+            warning_after_drain(Status { nodes, replicas: 3, ..Status::default() }, "0")
+        };
+        assert_eq!(warning(NodeState::Live), None);
+        assert!(warning(NodeState::Draining).unwrap().contains("2 of 3 replicas"));
+    }
 
     #[test]
     fn forced_removal_warns_about_last_copies() {

@@ -11,7 +11,8 @@ use super::client::{Client, SLOW};
 use super::global::Global;
 use super::question::{self, Reader};
 use super::table::{Align, Table};
-use super::terms;
+use super::timers::warn_if_paused;
+use super::{output, terms};
 
 /// List, retry or drop a workload's messages.
 ///
@@ -88,7 +89,11 @@ impl Messages {
         };
         if let (Some((number, act, done)), Some(key)) = (change, &self.key) {
             let change = Change { key: key.clone(), number, act };
-            let changed = global.client()?.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
+            let client = global.client()?;
+            let changed = client.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
+            if act == Act::Run {
+                warn_if_paused(&client, &self.workload);
+            }
             return global.output().print(&changed.json, || format!("message {number} for {key} {done}\n"));
         }
         let mut after = self.after.into_iter();
@@ -99,11 +104,22 @@ impl Messages {
             after_number: after.next().map(|number| number.parse()).transpose()?,
             limit: Some(self.limit),
         };
-        let found = global.client()?.ask(&LIST, &self.workload, &query, &(), SLOW)?;
+        let client = global.client()?;
+        let found = client.ask(&LIST, &self.workload, &query, &(), SLOW)?;
+        let has_dead_letters = || {
+            let query =
+                ListQuery { key: query.key.clone(), given_up: true, limit: Some(1), ..ListQuery::default() };
+            client
+                .ask(&LIST, &self.workload, &query, &(), SLOW)
+                .is_ok_and(|page| !page.value.messages.is_empty())
+        };
         global.output().print(&found.json, || {
             let found = &found.value;
             let mut text =
                 if found.messages.is_empty() { "no messages\n".into() } else { table(&found.messages) };
+            if !self.given_up && has_dead_letters() {
+                output::say("shardloom: dead letters are not shown; list them with --dead-letters");
+            }
             if found.is_paused {
                 let workload = &self.workload;
                 text.push_str(&format!(
@@ -139,6 +155,9 @@ impl Messages {
         for changes in all.chunks(CHANGES_MAX) {
             let many = ManyMessages { changes: changes.to_vec() };
             changed += client.ask(&CHANGE_MANY, workload, &(), &many, SLOW)?.value.changed;
+        }
+        if self.run_all && changed > 0 {
+            warn_if_paused(&client, workload);
         }
         global.output().print(&json!({ "changed": changed }), || {
             format!("{changed} dead-lettered message(s) for {workload} {done}\n")

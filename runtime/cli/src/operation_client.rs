@@ -1,5 +1,6 @@
 //! Requests that `backup`, `restore` and `to-objects` share to run as admin operations.
 
+use std::io::{self, IsTerminal};
 use std::path::{self, Path};
 
 use serde_json::json;
@@ -10,6 +11,7 @@ use shardloom_api::operations::{
 
 use super::client::{Answer, Client, ClientError, SLOW};
 use super::global::Global;
+use super::output;
 use super::question::{self, Reader};
 use super::shard_work::tried;
 
@@ -40,6 +42,16 @@ pub(super) fn random_token() -> anyhow::Result<u64> {
 pub(super) fn start(client: &Client, request: &StartOperation) -> anyhow::Result<u64> {
     let start = || Ok(client.ask(&START, "", &(), request, SLOW)?.value.summary.id);
     tried(&format!("starting {}", request.kind), start)
+}
+
+/// Shows an operator at a terminal how to continue after an interruption, which may leave no time to print.
+pub(super) fn announce(id: u64) {
+    if io::stderr().is_terminal() {
+        output::say(format!(
+            "shardloom: running as operation {id}. If this command is interrupted, calls fail until you run \
+             `shardloom operations resume {id}`"
+        ));
+    }
 }
 
 /// Aborts an operation.

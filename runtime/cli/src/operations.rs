@@ -1,7 +1,7 @@
 //! `shardloom operations`: lists, resumes and aborts multi-step admin operations.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Parser, Subcommand};
@@ -10,6 +10,7 @@ use shardloom_api::operations::{
 };
 
 use super::backup;
+use super::backup_dir::BackupDir;
 use super::client::Client;
 use super::global::Global;
 use super::operation_client;
@@ -17,6 +18,7 @@ use super::question::Reader;
 use super::restore::Restore;
 use super::table::{Align, Table};
 use super::to_objects::ToObjects;
+use super::to_objects_plan::Plan;
 
 /// List, resume or abort backups, restores and conversions.
 ///
@@ -110,6 +112,7 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
          --directory",
         directory.display()
     );
+    check_directory(operation, &directory)?;
     let mut arguments: Vec<OsString> = operation.options.iter().map(OsString::from).collect();
     let workloads = &operation.summary.workloads;
     match operation.summary.kind {
@@ -128,6 +131,24 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
     }
 }
 
+/// Checks that `directory` has the files with which a restore or a conversion was started.
+fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Result<()> {
+    let is_own = match operation.summary.kind {
+        OperationType::Restore => operation.backup == Some(BackupDir::open(directory)?.2.to_string()),
+        OperationType::ToObjects => Plan::read(directory).is_some_and(|plan| plan.token == operation.token),
+        OperationType::Backup | OperationType::Unknown => true,
+    };
+    ensure!(
+        is_own,
+        "{} does not contain the backup of operation {}; nothing was changed. The operation was started with \
+         {}. If that directory has moved, pass its new path with --directory",
+        directory.display(),
+        operation.summary.id,
+        operation.directory.as_deref().unwrap_or("another directory")
+    );
+    Ok(())
+}
+
 fn parse<T: Args>(arguments: Vec<OsString>) -> anyhow::Result<T> {
     Ok(Recorded::<T>::try_parse_from(arguments).context("the recorded options are not valid")?.arguments)
 }
@@ -140,6 +161,14 @@ pub(super) fn locks(operation: &OperationSummary) -> String {
     }
 }
 
+fn phase(operation: &AdminOperation) -> &'static str {
+    match (operation.state, operation.replaces_state) {
+        (OperationState::Running, true) => "replacing state",
+        (OperationState::Running, false) => "reading state",
+        _ => "",
+    }
+}
+
 fn text(list: &OperationList) -> String {
     if list.index.is_none() {
         return "Operations are not recorded below format level 10. Upgrade all nodes to enable them."
@@ -148,13 +177,14 @@ fn text(list: &OperationList) -> String {
     if list.operations.is_empty() {
         return "No operation is running.".to_owned();
     }
-    let left = ["TYPE", "STATE", "WORKLOADS", "DIRECTORY"].map(|name| (name, Align::Left));
+    let left = ["TYPE", "STATE", "PHASE", "WORKLOADS", "DIRECTORY"].map(|name| (name, Align::Left));
     let mut table = Table::new(&[&[("ID", Align::Right)], &left[..]].concat());
     for operation in &list.operations {
         table.row([
             operation.summary.id.to_string(),
             operation.summary.kind.to_string(),
             operation.state.to_string(),
+            phase(operation).to_owned(),
             locks(&operation.summary),
             operation.directory.clone().unwrap_or_default(),
         ]);

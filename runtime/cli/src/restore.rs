@@ -8,23 +8,21 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use shardloom_api::backup::{Kept, NAMES};
-use shardloom_api::operations::{Invocation, OperationList};
-use shardloom_api::restore::{self, Begin, Restores, Which};
-use shardloom_api::status::STATUS;
-use shardloom_api::{Code, calendar};
+use shardloom_api::calendar;
+use shardloom_api::operations::OperationList;
 use shardloom_protocol::admission::Callers;
 use shardloom_protocol::kept::KeptName;
 use shardloom_protocol::workload::StateScope;
 
-use super::client::{Client, ClientError, SLOW};
-use super::contents::Contents;
+use super::client::Client;
 use super::global::Global;
 use super::question::{self, Reader};
-use super::restore_rest::{Rest, restore_rest};
-use super::restore_steps::{Checked, end, send_rows};
-use super::shard_work::{each_shard, tried};
-use super::{operation_client, output, progress, restore_object, restore_partial, restore_versions};
+use super::restore_steps::Checked;
+use super::restore_whole::{Restoring, abort};
+use super::{operation_client, output, restore_object, restore_partial, restore_versions};
+
+const PAUSED_UNTIL_DEPLOYED: &str =
+    "\ntimers and messages are paused: after you deploy a workload, run `shardloom resume WORKLOAD`";
 
 /// Restore a cluster, workload or object from a backup.
 ///
@@ -68,16 +66,6 @@ pub struct Restore {
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
     #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "no_deploy", "workload"])]
     give_up: bool,
-}
-
-/// A backup, and the cluster that it goes to.
-struct Restoring<'a> {
-    client: &'a Client,
-    backup: &'a Checked,
-    /// What is to be known of each name.
-    names: BTreeMap<String, KeptName>,
-    /// `None` if the cluster does not record operations.
-    invocation: Option<Invocation>,
 }
 
 impl Restore {
@@ -177,7 +165,11 @@ impl Restore {
             "paused": left.paused,
             "missing_secrets": left.missing_secrets,
         });
-        global.output().print(&reply, || format!("restored {listed} ({rows} row(s)){}", left.told()))
+        global.output().print(&reply, || {
+            let is_undeployed = self.no_deploy && left.paused.len() < names.len();
+            let note = if is_undeployed { PAUSED_UNTIL_DEPLOYED } else { "" };
+            format!("restored {listed} ({rows} row(s)){note}{}", left.told())
+        })
     }
 
     /// The directory as text. JSON cannot hold a path that is not UTF-8.
@@ -220,10 +212,12 @@ impl Restore {
         global.output().print(&reply, || {
             let shards = manifest.shard_count;
             if is_unchanged {
-                return format!("the cluster already matches this backup; nothing was changed{}", left.told());
+                return format!(
+                    "the cluster already matches this backup; nothing was changed{}",
+                    left.told()
+                );
             }
-            let mut told =
-                format!("restored {shards} shard(s), {rows} row(s) and {workloads} workload(s)");
+            let mut told = format!("restored {shards} shard(s), {rows} row(s) and {workloads} workload(s)");
             for (setting, value) in &rest.set {
                 told.push_str(&format!("\nset {setting} to {value}"));
             }
@@ -231,9 +225,7 @@ impl Restore {
                 told.push_str(&format!("\n{left}"));
             }
             if self.no_deploy {
-                told.push_str(
-                    "\ntimers and messages are paused: after you deploy a workload, run `shardloom resume WORKLOAD`",
-                );
+                told.push_str(PAUSED_UNTIL_DEPLOYED);
             }
             told + &left.told()
         })?;
@@ -287,191 +279,4 @@ fn give_up(client: &Client, global: &Global, seen: &OperationList, reader: Reade
     global
         .output()
         .print(&json!({ "rows_deleted": rows }), || format!("aborted the restore and deleted {rows} row(s)"))
-}
-
-/// Aborts a restore by the id of its operation or, below format level 10, whichever one is running.
-fn abort(client: &Client, operation: Option<u64>) -> Result<u64, ClientError> {
-    Ok(match operation {
-        Some(id) => operation_client::abort(client, id)?.value.rows_deleted,
-        None => client.ask(&restore::GIVE_UP, "", &(), &(), SLOW)?.value.rows_deleted,
-    })
-}
-
-/// Checks that the cluster keeps nothing: what it keeps, a restore that is given up would take with it.
-fn check_room(found: &[Contents]) -> anyhow::Result<()> {
-    let Some(shard) = found.iter().position(|found| found.rows > 0) else { return Ok(()) };
-    let names: BTreeSet<&str> = found.iter().flat_map(|found| &found.names).map(String::as_str).collect();
-    bail!(
-        "shard {shard} already has state, and a full restore never overwrites data. Restore into a new \
-         cluster. This cluster may have the only copy of the state of {}",
-        names.into_iter().collect::<Vec<&str>>().join(", ")
-    )
-}
-
-impl Restoring<'_> {
-    /// Restores the backup. Returns the number of shards written and the outcome for the cluster's settings,
-    /// or `None` if the cluster already matched the backup.
-    fn run(&self) -> anyhow::Result<Option<(u32, Rest)>> {
-        self.backup.fits(self.client.read(&STATUS)?.value.shard_count)?;
-        let before = self.news()?;
-        match self.restore(before.under_way.is_some()) {
-            // Somebody has run the same command, and was faster.
-            Err(_) if self.has_ended_since(before.ended) => Ok(Some((0, Rest::default()))),
-            done => done,
-        }
-    }
-
-    fn restore(&self, goes_on: bool) -> anyhow::Result<Option<(u32, Rest)>> {
-        if goes_on {
-            // Another backup is refused before anything is compared.
-            self.begin()?;
-        } else {
-            match self.is_there() {
-                Ok(true) => return Ok(None),
-                Ok(false) => {}
-                // Somebody has run the same command: both bring it to its end.
-                Err(_) if self.is_under_way()? => return self.restore(true),
-                Err(error) => return Err(error),
-            }
-        }
-        let found = self.compare()?;
-        // What has come meanwhile is another run's of the same command.
-        if !goes_on && self.news()?.under_way.is_none() {
-            check_room(&found)?;
-        }
-        let needed = self.names.values().flat_map(KeptName::components).chain(self.backup.manifest.weigher);
-        self.backup.upload(self.client, &needed.collect(), |_| true)?;
-        let restore = self.begin()?;
-        if let Err(error) = self.note_names(restore) {
-            if !goes_on {
-                // Nothing has come yet, so nobody has to wait.
-                let _ = abort(self.client, self.invocation.as_ref().map(|_| restore));
-            }
-            return Err(error);
-        }
-        let restored = self.bring_rows(restore, &found)?;
-        let rest = restore_rest(self.client, &self.backup.manifest)?;
-        end(self.client, restore)?;
-        Ok(Some((restored, rest)))
-    }
-
-    /// Begins, or goes on; says by which number the restore goes.
-    fn begin(&self) -> anyhow::Result<u64> {
-        let whole = restore_partial::begin_request(self.backup, &BTreeMap::new());
-        let wanted = Begin { invocation: self.invocation.clone(), ..whole };
-        Ok(self.client.ask(&restore::BEGIN, "", &(), &wanted, SLOW)?.value.restore)
-    }
-
-    fn news(&self) -> anyhow::Result<Restores> {
-        match self.client.read(&restore::SHOW) {
-            Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {
-                bail!(
-                    "the nodes run an older version than this CLI; restore with the same shardloom version \
-                     as the nodes"
-                )
-            }
-            news => Ok(news?.value),
-        }
-    }
-
-    /// Whether this backup is restored by another restore than that one.
-    fn has_ended_since(&self, before: Option<restore::Restore>) -> bool {
-        let ended = self.news().ok().and_then(|news| news.ended);
-        ended.is_some_and(|ended| ended.backup == self.backup.digest.to_string() && Some(ended) != before)
-    }
-
-    /// Whether this backup is being restored.
-    fn is_under_way(&self) -> anyhow::Result<bool> {
-        let under_way = self.news()?.under_way;
-        Ok(under_way.is_some_and(|restore| restore.backup == self.backup.digest.to_string()))
-    }
-
-    /// What each shard of the cluster holds now.
-    fn compare(&self) -> anyhow::Result<Vec<Contents>> {
-        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
-        let found = each_shard(0..self.backup.manifest.shard_count, |shard| {
-            let found = Contents::of(self.client, shard)?;
-            bar.inc(1);
-            Ok(found)
-        });
-        bar.finish_and_clear();
-        found
-    }
-
-    /// Whether the very backup runs here already.
-    ///
-    /// # Errors
-    /// Something else is deployed, or it has changed since.
-    fn is_there(&self) -> anyhow::Result<bool> {
-        let found = self.client.read(&NAMES)?.value.into_iter();
-        let found: BTreeMap<String, KeptName> = found.map(|(name, kept)| (name, kept.0)).collect();
-        let mut deployed = found.iter().filter(|(_, kept)| matches!(kept, KeptName::Deployed(_)));
-        let Some((first, _)) = deployed.clone().next() else { return Ok(false) };
-        let refused = |name: &str, but: &str| {
-            format!(
-                "workload {name} is already deployed in this cluster, {but}. A full restore never \
-                 overwrites data. Restore into a new cluster, or replace one workload and its state with \
-                 --workload NAME"
-            )
-        };
-        if let Some((name, _)) = deployed.find(|(name, kept)| self.names.get(*name) != Some(*kept)) {
-            bail!(refused(name, "and does not match the backup"));
-        }
-        let known =
-            |(name, kept): (&String, &KeptName)| *kept == KeptName::Rows || found.get(name) == Some(kept);
-        ensure!(self.names.iter().all(known), refused(first, "but other workloads in the backup are not"));
-        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
-        let compared = each_shard((0..).zip(&self.backup.contents), |(shard, wanted)| {
-            let same = Contents::of(self.client, shard)? == *wanted;
-            ensure!(
-                same,
-                "the state of shard {shard} differs from the backup, and a full restore never overwrites \
-                 data. Restore into a new cluster, or replace the state of one workload with --workload \
-                 NAME"
-            );
-            bar.inc(1);
-            Ok(())
-        });
-        bar.finish_and_clear();
-        compared.map(|_| true)
-    }
-
-    /// Says what is known of each name; nodes try what was deployed.
-    fn note_names(&self, restore: u64) -> anyhow::Result<()> {
-        for (name, kept) in &self.names {
-            let wait = progress::wait(format!("compiling and validating {name} on every node"));
-            let kept = Kept(kept.clone());
-            let note = || Ok(self.client.ask(&restore::NOTE, name, &Which { restore }, &kept, SLOW)?);
-            let noted = tried(name, note);
-            wait.finish_and_clear();
-            noted.context(
-                "cannot deploy a workload from the backup (use --no-deploy to restore only the state)",
-            )?;
-        }
-        Ok(())
-    }
-
-    /// Writes the rows of all shards that lack some, and reads them back; says how many those were.
-    fn bring_rows(&self, restore: u64, found: &[Contents]) -> anyhow::Result<u32> {
-        let bar = progress::count("shards restored", u64::from(self.backup.manifest.shard_count));
-        let shards = self.backup.manifest.shards.iter().zip(&self.backup.contents).zip(found);
-        let restored = each_shard(shards, |((entry, wanted), found)| {
-            let differs = wanted != found;
-            if differs {
-                send_rows(self.client, (restore, entry.shard), |take| {
-                    self.backup.directory.rows(entry, take)
-                })?;
-                ensure!(
-                    Contents::of(self.client, entry.shard)? == *wanted,
-                    "shard {} does not match the backup because something else wrote to it during the \
-                     restore. Run `shardloom restore --abort`, then restore again",
-                    entry.shard
-                );
-            }
-            bar.inc(1);
-            Ok(u32::from(differs || found.rows == 0))
-        });
-        bar.finish_and_clear();
-        Ok(restored?.into_iter().sum())
-    }
 }

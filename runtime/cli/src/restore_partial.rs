@@ -98,6 +98,9 @@ pub(super) fn bring(
         );
     }
     let restore = begun?.value.restore;
+    if begin.invocation.is_some() {
+        operation_client::announce(restore);
+    }
 
     let bar = progress::count("shards restored", shards.len() as u64);
     let brought = each_shard(shards.iter().zip(wanted), |(entry, wanted)| {

@@ -1,5 +1,6 @@
 //! `shardloom send`: a call that is carried out once, and that nobody has to wait for.
 
+use std::mem;
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,9 +15,12 @@ use ureq::http::Method;
 use super::call::body_of;
 use super::client::{ClientError, Outgoing, Reply, SLOW};
 use super::global::Global;
+use super::output;
 
 /// How long a node is asked to wait for a message each time: less than any proxy between allows.
 const WAIT_MS: u64 = 10_000;
+/// The first poll is shorter, so that the reason for a delay is reported early.
+const FIRST_WAIT_MS: u64 = 500;
 /// The status while the message waits.
 const WAITS: u16 = 202;
 /// How long failed polls are retried: longer than a failover or a node's restart.
@@ -68,8 +72,9 @@ impl Send {
             let sent: Value = serde_json::from_slice(&sent.body)?;
             return output.print(&sent, || format!("sent; its reply will be at {location}\n"));
         }
+        let mut wait_ms = FIRST_WAIT_MS;
         let Reply { status, body, .. } = await_reply(&location, RETRY_FOR, || {
-            let path = format!("{location}?wait_ms={WAIT_MS}");
+            let path = format!("{location}?wait_ms={}", mem::replace(&mut wait_ms, WAIT_MS));
             let asked = Outgoing::new(Method::GET, path).deadline(SLOW + Duration::from_millis(WAIT_MS));
             client.send(asked.token_if_asked())
         })?;
@@ -88,11 +93,17 @@ fn await_reply(
     retry_for: Duration,
     mut poll: impl FnMut() -> Result<Reply, ClientError>,
 ) -> Result<Reply, ClientError> {
-    let mut failing_since = None;
+    let (mut failing_since, mut last_reason) = (None, Vec::new());
     loop {
         let error = match poll() {
             Ok(reply) if reply.status == WAITS => {
-                failing_since = None;
+                if !reply.body.is_empty() && reply.body != last_reason {
+                    output::say(format!(
+                        "shardloom: waiting: {}",
+                        String::from_utf8_lossy(&reply.body).trim()
+                    ));
+                }
+                (failing_since, last_reason) = (None, reply.body);
                 continue;
             }
             Ok(reply) => return Ok(reply),

@@ -36,12 +36,12 @@ pub(super) fn tried<T>(what: &str, mut act: impl FnMut() -> anyhow::Result<T>) -
         let done = act();
         let late = Instant::now() >= end;
         match done {
-            Err(error) if may_pass(&error) && !late => {
+            Err(error) if is_transient(&error) && !late => {
                 waits.get_or_insert_with(|| Wait::of(format!("{what}: retrying after error: {error:#}")));
                 thread::sleep(TRY_PAUSE);
             }
             Err(error)
-                if may_pass(&error) && begun.elapsed() >= BEGUN_AFTER && broken_off < BROKEN_OFF_MAX =>
+                if is_transient(&error) && begun.elapsed() >= BEGUN_AFTER && broken_off < BROKEN_OFF_MAX =>
             {
                 broken_off += 1;
             }
@@ -50,7 +50,8 @@ pub(super) fn tried<T>(what: &str, mut act: impl FnMut() -> anyhow::Result<T>) -
     }
 }
 
-fn may_pass(error: &anyhow::Error) -> bool {
+/// Whether a later attempt may succeed.
+pub(super) fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Refused { problem, .. }) => problem.retryable,
         Some(ClientError::Lost { .. } | ClientError::Unreachable { .. }) => true,

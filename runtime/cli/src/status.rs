@@ -189,7 +189,7 @@ fn text(status: &ClusterStatus) -> String {
         status.shards.total,
         status.shards.served,
         status.shards.unavailable,
-        replicas(status.replicas, status.replicas_possible),
+        replicas(status),
         status.workloads,
     ));
     if let Some(FaultTolerance { node_failures, critical_zones, .. }) = &status.fault_tolerance {
@@ -245,9 +245,11 @@ fn elected(seconds_ago: Option<u64>) -> String {
     seconds_ago.map(|seconds| format!(" (last election {} ago)", span(seconds))).unwrap_or_default()
 }
 
-fn replicas(wanted: u32, possible: Option<u32>) -> String {
-    match possible.filter(|possible| *possible < wanted) {
+fn replicas(status: &ClusterStatus) -> String {
+    let (wanted, fewer) = (status.replicas, status.shards.under_replicated);
+    match status.replicas_possible.filter(|possible| *possible < wanted) {
         Some(possible) => format!("{wanted} replicas configured, {possible} possible"),
+        None if fewer > 0 => format!("{wanted} replicas configured, {fewer} shard(s) have fewer"),
         None => format!("{wanted} replica(s) each"),
     }
 }
@@ -272,6 +274,15 @@ mod tests {
         assert_eq!(absent_node(&status).as_deref(), Some("node a1 is not responding"));
         status.nodes[0].state = NodeState::Removed;
         assert_eq!(absent_node(&status), None);
+    }
+
+    #[test]
+    fn missing_replicas_are_reported() {
+        let mut status =
+            ClusterStatus { replicas: 3, replicas_possible: Some(3), ..ClusterStatus::default() };
+        assert_eq!(replicas(&status), "3 replica(s) each");
+        status.shards.under_replicated = 5;
+        assert_eq!(replicas(&status), "3 replicas configured, 5 shard(s) have fewer");
     }
 
     #[test]

@@ -3,14 +3,17 @@
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use serde_json::json;
-use shardloom_api::timers::{Act, CHANGE, Change, LIST, ListQuery, PAUSE, RESUME, Timer};
-use shardloom_api::{Code, calendar};
+use shardloom_api::messages::CHANGES_MAX;
+use shardloom_api::timers::{
+    Act, CHANGE, CHANGE_MANY, Change, LIST, ListQuery, ManyTimers, PAUSE, RESUME, Timer,
+};
+use shardloom_api::{Code, calendar, workloads};
 
 use super::client::{Client, ClientError, SLOW};
 use super::global::Global;
 use super::question::{self, Reader};
 use super::table::{Align, Table};
-use super::terms;
+use super::{output, terms};
 
 /// List, run or drop a workload's timers.
 ///
@@ -112,7 +115,11 @@ impl Timers {
         };
         if let (Some((name, act, done)), Some(key)) = (change, &self.key) {
             let change = Change { key: key.clone(), name: name.clone(), act, given_up: false };
-            let changed = global.client()?.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
+            let client = global.client()?;
+            let changed = client.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
+            if act == Act::Run {
+                warn_if_paused(&client, &self.workload);
+            }
             return global.output().print(&changed.json, || format!("{done} timer {name} of {key}\n"));
         }
         let mut after = self.after.into_iter();
@@ -159,12 +166,16 @@ impl Timers {
                 all.len()
             ))?;
         }
+        let changes: Vec<Change> = all
+            .into_iter()
+            .map(|Timer { key, name, .. }| Change { key, name, act, given_up: true })
+            .collect();
         let mut changed = 0;
-        for Timer { key, name, .. } in all {
-            match client.ask(&CHANGE, workload, &(), &Change { key, name, act, given_up: true }, SLOW) {
-                Err(ClientError::Refused { problem, .. }) if problem.is(Code::NotFound) => {}
-                asked => changed += asked.map(|_| 1)?,
-            }
+        for changes in changes.chunks(CHANGES_MAX) {
+            changed += change_many(&client, workload, changes)?;
+        }
+        if self.run_all && changed > 0 {
+            warn_if_paused(&client, workload);
         }
         global.output().print(&json!({ "changed": changed }), || {
             format!("{done} {changed} dead-lettered timer(s) of {workload}\n")
@@ -190,6 +201,29 @@ impl Timers {
     }
 }
 
+/// Returns the number of timers that were found. Nodes of older releases need one request for each.
+fn change_many(client: &Client, workload: &str, changes: &[Change]) -> Result<usize, ClientError> {
+    match client.ask(&CHANGE_MANY, workload, &(), &ManyTimers { changes: changes.to_vec() }, SLOW) {
+        Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {}
+        reply => return Ok(reply?.value.changed),
+    }
+    let change_one = |change| match client.ask(&CHANGE, workload, &(), change, SLOW) {
+        Err(ClientError::Refused { problem, .. }) if problem.is(Code::NotFound) => Ok(0),
+        reply => reply.map(|_| 1),
+    };
+    changes.iter().map(change_one).sum()
+}
+
+/// Warns that a timer or message that was just queued will not run yet.
+pub(super) fn warn_if_paused(client: &Client, name: &str) {
+    let deployed = client.read(&workloads::LIST).map(|list| list.value).unwrap_or_default();
+    if deployed.iter().any(|workload| workload.name == name && workload.paused) {
+        output::say(format!(
+            "shardloom: warning: {name} is paused, so no timer or message runs until `shardloom resume {name}`"
+        ));
+    }
+}
+
 fn table(timers: &[Timer]) -> String {
     let mut table = Table::new(&[
         ("KEY", Align::Left),
@@ -208,7 +242,7 @@ fn table(timers: &[Timer]) -> String {
             timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::utc),
             timer.every_ms.map(|every| format!("{} s", every as f64 / 1000.0)).unwrap_or_default(),
             timer.method.clone(),
-            timer.tries.to_string(),
+            timer.due_unix_ms.map(|_| timer.tries.to_string()).unwrap_or_default(),
             terms::waits_for(&timer.waits_for.to_string()).to_owned(),
             timer.trouble.clone().unwrap_or_default(),
         ]);

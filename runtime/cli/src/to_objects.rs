@@ -10,7 +10,9 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 use shardloom_api::backup::NAMES;
-use shardloom_api::operations::{OperationList, OperationSummary, OperationType, StartOperation};
+use shardloom_api::operations::{
+    OperationList, OperationState, OperationSummary, OperationType, StartOperation,
+};
 use shardloom_api::restore::Begin;
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
@@ -147,16 +149,16 @@ impl ToObjects {
                 self.start(client, seen, plan)?
             }
         };
+        if let Some(id) = operation {
+            operation_client::announce(id);
+        }
         if directory.is_unfinished() {
             let deployed = BTreeMap::from([(name.clone(), KeptName::Deployed(plan.kept))]);
-            backup::make(client, &directory, deployed).with_context(|| {
-                let abort = operation
-                    .map(|id| format!(", or `shardloom operations abort {id}` to redeploy the workload"));
-                let abort = abort.unwrap_or_default();
-                format!(
-                    "{name} is undeployed and its state is unchanged. Run the same command again to \
-                     resume{abort}"
-                )
+            backup::make(client, &directory, deployed).map_err(|error| match operation {
+                Some(id) => self.explain_failure(client, id, error),
+                None => error.context(format!(
+                    "{name} is undeployed and its state is unchanged. Run the same command again to resume"
+                )),
             })?;
         }
         let backup = Checked::open(&self.directory)?;
@@ -393,20 +395,34 @@ impl ToObjects {
         };
         let undeployed_after = Some(version - 1).filter(|_| operation.is_none());
         let begin = Begin { undeployed_after, operation, ..restore_partial::begin_request(backup, &names) };
-        let rows = restore_partial::bring(client, backup, &begin, &expected, rows_of).map_err(|error| {
-            // The error may be about another operation, and would not mention that this workload is offline.
-            let list = operation_client::list(client).ok();
-            let own =
-                list.iter().flat_map(OperationList::running).find(|own| Some(own.summary.id) == operation);
-            match own.filter(|own| !own.replaces_state).map(|own| own.summary.id) {
-                Some(id) => error.context(format!(
-                    "{name} stays offline until you run `shardloom operations resume {id}` to convert it, or \
-                     `shardloom operations abort {id}` to serve it as before"
-                )),
-                None => error,
-            }
+        let rows = restore_partial::bring(client, backup, &begin, &expected, rows_of);
+        let rows = rows.map_err(|error| match operation {
+            Some(id) => self.explain_failure(client, id, error),
+            None => error,
         })?;
         Ok((version, rows))
+    }
+
+    /// Adds the workload's current state to an error. Another command may have ended the operation.
+    fn explain_failure(&self, client: &Client, id: u64, error: anyhow::Error) -> anyhow::Error {
+        let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
+        error.context(match list.get(id).map(|own| (own.state, own.replaces_state)) {
+            Some((OperationState::Running, false)) => format!(
+                "{name} stays offline until you run `shardloom operations resume {id}` to convert it, or \
+                 `shardloom operations abort {id}` to serve it as before"
+            ),
+            Some((OperationState::Running, true)) => {
+                format!("{name} stays offline until you run `shardloom operations resume {id}`")
+            }
+            Some((OperationState::Aborted, false)) => {
+                format!("operation {id} was aborted, which redeployed {name} with its state unchanged")
+            }
+            Some((OperationState::Aborted, true)) => format!(
+                "operation {id} was aborted, which left {name} without state. The original state is in {}",
+                self.directory.display()
+            ),
+            _ => format!("{name} may be offline; run `shardloom operations` to check operation {id}"),
+        })
     }
 }
 

@@ -36,9 +36,13 @@ pub struct Undeploy {
 impl Undeploy {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        let mut since = None;
+        // The index keeps a delayed request from deleting what a later deploy or restore has created.
+        let since = match self.delete_state.then(|| operation_client::list(&client)).transpose() {
+            // A token that is limited to some workloads cannot read the index.
+            Err(ClientError::Refused { problem, .. }) if problem.is(Code::Forbidden) => None,
+            list => list?.and_then(|list| list.index),
+        };
         if self.delete_state && Reader::of(self.yes) == Reader::Person {
-            since = operation_client::list(&client).ok().and_then(|list| list.index);
             question::go_on(&self.what_goes(&client)?)?;
         }
         let query = UndeployQuery { delete_state: self.delete_state, since };

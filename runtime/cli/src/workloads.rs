@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use shardloom_api::operations::{OperationSummary, OperationType};
+use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, Workload, WorkloadDetails};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, Setting, WorkloadSpec};
 
+use super::client::Client;
 use super::global::Global;
+use super::operations;
 use super::table::{Align, Table};
 use super::timeout::Timeout;
 
@@ -40,7 +44,7 @@ impl Workloads {
         match &self.name {
             None => {
                 let workloads = client.read(&LIST)?;
-                global.output().print(&workloads.json, || all(workloads.value))
+                global.output().print(&workloads.json, || all(workloads.value) + &locks(&client))
             }
             Some(name) => {
                 let workload = client.read_of(&SHOW, name)?;
@@ -77,6 +81,16 @@ fn all(workloads: Vec<Workload>) -> String {
         ]);
     }
     table.to_string()
+}
+
+/// One line for each operation that has taken workloads out of service. They may be missing from the list.
+fn locks(client: &Client) -> String {
+    let operations = client.read(&STATUS).map(|status| status.value.operations).unwrap_or_default();
+    let line = |operation: &OperationSummary| {
+        let (id, kind, names) = (operation.id, operation.kind, operations::locks(operation));
+        format!("operation {id} ({kind}) locks {names}; run `shardloom operations` for details\n")
+    };
+    operations.iter().filter(|operation| operation.kind != OperationType::Backup).map(line).collect()
 }
 
 fn one(details: WorkloadDetails) -> String {

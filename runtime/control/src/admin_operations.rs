@@ -283,6 +283,11 @@ impl AdminOperations {
         self.ended().find(|ended| ended.operation.id == id).map(|ended| ended.ending)
     }
 
+    /// The index at which a retained operation last released its lock on a workload, or 0.
+    pub(crate) fn unlocked_at(&self, name: &str) -> u64 {
+        self.ended().rev().find(|ended| ended.operation.kind.locks(name)).map_or(0, |ended| ended.index)
+    }
+
     /// Checks that a workload may be changed by an entry that belongs to no operation.
     ///
     /// # Errors
@@ -347,13 +352,5 @@ impl AdminOperations {
             self.ended.pop_front();
         }
         self.ended.push_back(EndedOperation { operation, index, ending });
-    }
-
-    /// Ends all backups, because the entry `index` deletes or replaces state.
-    pub(crate) fn supersede_backups(&mut self, index: u64) {
-        let backups = self.running().filter(|operation| operation.kind.is_backup());
-        for id in backups.map(|operation| operation.id).collect::<Vec<u64>>() {
-            self.end(id, index, Ending::Superseded);
-        }
     }
 }

@@ -170,7 +170,7 @@ impl ControlState {
         self.level_6.paused.remove(name);
         self.level_8.secrets.forget(name);
         self.level_3.erasures.erase(name.to_owned(), index);
-        self.operations_mut().supersede_backups(index);
+        self.supersede_backups(index);
     }
 }
 

@@ -11,6 +11,7 @@ use shardloom_protocol::call::Executed;
 use shardloom_sharding::ids::{Epoch, NodeId};
 
 use crate::access::{Refusal, Target};
+use crate::view::View;
 
 /// Marks a response that is no component's.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +53,15 @@ impl Problem {
             "node {node} did not confirm that it is ready for the deploy, so nothing was changed: {reason}"
         );
         Problem::new(Code::NotConfirmed, detail)
+    }
+
+    /// The error for a workload that is not deployed. It names the operation that locks the workload, if any.
+    pub fn unknown_workload(view: &View, name: &str) -> Problem {
+        let detail = match view.operations.check_unlocked(name) {
+            Ok(()) => format!("workload {name:?} not found"),
+            Err(lock) => format!("workload {name:?} is not deployed at the moment: {lock}"),
+        };
+        Problem::new(Code::UnknownWorkload, detail)
     }
 
     /// The same with something else known about execution.

@@ -66,9 +66,9 @@ pub enum AdminStep {
         /// The backup.
         operation: u64,
     },
-    /// Deletes a workload's state, unless the workload has changed since an operator was prompted.
+    /// Deletes a workload's state, unless the workload has changed since the client's command started.
     DeleteState {
-        /// The last index that the client had seen before the prompt.
+        /// The last index that the client had seen when it started.
         since: u64,
         /// The deletion.
         deletion: DeleteState,
@@ -240,7 +240,8 @@ impl ControlState {
     fn check_unchanged(&self, names: &[&str], since: u64) -> Result<(), OperationError> {
         let changed = names.iter().find(|name| {
             let activation = self.workloads.get(**name).map_or(0, |workload| workload.activation);
-            activation.max(self.level_3.erasures.last(name)) > since
+            activation.max(self.level_3.erasures.last(name)).max(self.admin_operations.unlocked_at(name))
+                > since
         });
         changed.map_or(Ok(()), |name| Err(OperationError::Outdated { subject: (*name).to_owned() }))
     }

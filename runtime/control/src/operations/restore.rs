@@ -90,7 +90,7 @@ impl ControlState {
             Some(_) => Err(self.another_restore()),
             None => {
                 self.start_operation(entry, OperationKind::Restore { backup, workloads: None })?;
-                self.operations_mut().supersede_backups(entry.index);
+                self.supersede_backups(entry.index);
                 let begun = Restore { number: entry.index, backup, names: BTreeMap::new() };
                 Arc::make_mut(&mut self.level_4.restores).under_way = Some(begun);
                 Ok(())

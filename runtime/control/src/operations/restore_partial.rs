@@ -47,7 +47,7 @@ impl ControlState {
         backup: Digest,
         names: &BTreeMap<String, KeptName>,
     ) {
-        self.operations_mut().supersede_backups(index);
+        self.supersede_backups(index);
         for name in names.keys() {
             self.forget_left(name);
             self.level_5.movable.remove(name);

@@ -71,6 +71,18 @@ impl ControlState {
         Ok(())
     }
 
+    /// Ends all backups, because the entry `index` deletes or replaces state.
+    pub(crate) fn supersede_backups(&mut self, index: u64) {
+        let running = self.admin_operations.running().filter(|operation| operation.kind.is_backup());
+        for backup in running.cloned().collect::<Vec<_>>() {
+            // Older clients send no directory. They are not told of the end, so they may still be copying.
+            if let (Some(token), Some(_)) = (backup.kind.token(), &backup.invocation.directory) {
+                self.backups.remove(&token);
+            }
+            self.operations_mut().end(backup.id, index, Ending::Superseded);
+        }
+    }
+
     /// Until when some backup needs messages whose arrival is confirmed, in milliseconds since 1970.
     pub fn messages_retained_until(&self) -> u64 {
         self.backups.values().copied().fold(self.level_7.messages_retained_until, u64::max)

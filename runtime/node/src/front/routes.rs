@@ -98,6 +98,7 @@ fn deploying(table: Table) -> Table {
         .answer(&api::secrets::CHANGE, secrets::change)
         .answer(&api::timers::LIST, timers::list)
         .answer(&api::timers::CHANGE, timers::change)
+        .answer(&api::timers::CHANGE_MANY, timers::change_many)
         .answer(&api::messages::LIST, messages::list)
         .answer(&api::messages::CHANGE, messages::change)
         .answer(&api::messages::CHANGE_MANY, messages::change_many)

@@ -29,6 +29,7 @@ use super::in_turn::by_hand;
 use crate::access::AllowedAct;
 use crate::calls::errand::Errand;
 use crate::calls::object_key;
+use crate::calls::router::find_workload::check_not_restoring;
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
@@ -59,6 +60,7 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<O
     let limit = query.limit.unwrap_or(OBJECTS_DEFAULT).clamp(1, OBJECTS_MAX);
     let ask = ObjectsAsk { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
     let (objects, unknown) = page(server, &ask).await;
+    check_not_restoring(&server.cluster.view(), name)?;
     let next = objects.last().filter(|_| objects.len() == limit).cloned();
     Ok(Objects { objects, next, unknown_shards: unknown.len() })
 }
@@ -167,6 +169,7 @@ pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<R
         let words = format!("cannot read the state on shard {shard} ({refusal:?}): try again");
         Problem::new(Code::Resharding, words)
     })?;
+    check_not_restoring(&server.cluster.view(), name)?;
     let is_full = found.len() == ROWS_MAX
         || found.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() >= ROWS_BYTES;
     let next = found.last().filter(|_| is_full).map(|row| escaped(&row.key));
@@ -291,11 +294,12 @@ fn checked(workload: &Workload, mend: &Mend) -> Result<RowChanges, Problem> {
 /// The workload of that name, if each of its keys keeps a state of its own.
 ///
 /// # Errors
-/// There is none, or it keeps its state by shard.
+/// The workload does not exist, is being restored, or uses shard scope.
 pub fn of_objects(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
     let view = server.cluster.view();
-    let unknown = || Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found"));
+    let unknown = || Problem::unknown_workload(&view, name);
     let workload = view.workloads.get(name).ok_or_else(unknown)?;
+    check_not_restoring(&view, name)?;
     if workload.spec.state_scope == StateScope::Shard {
         let words = format!(
             "{name} uses shard scope, so it has no objects. To convert it, see `shardloom to-objects --help`"

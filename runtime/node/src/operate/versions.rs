@@ -71,8 +71,8 @@ fn target(workload: &Workload, to: Option<u64>) -> Option<Arc<WorkloadVersion>> 
 }
 
 fn deployed(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
-    let unknown = || Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found"));
-    server.cluster.view().workloads.get(name).cloned().ok_or_else(unknown)
+    let view = server.cluster.view();
+    view.workloads.get(name).cloned().ok_or_else(|| Problem::unknown_workload(&view, name))
 }
 
 /// Commits `change`. `target` is the version that it activates; ending a canary activates none.

@@ -127,7 +127,8 @@ async fn the_state_of_the_cluster_reads_as_the_contract_says() {
     assert_eq!(status["cluster_id"], world.handle(0).cluster().to_string());
     assert_eq!(status["leader"], world.id(0));
     assert_eq!(status["epoch"], epoch);
-    assert_eq!(status["shards"], serde_json::json!({ "total": SHARDS, "served": SHARDS, "unavailable": 0 }));
+    let totals = serde_json::json!({ "total": SHARDS, "served": SHARDS, "unavailable": 0, "under_replicated": SHARDS });
+    assert_eq!(status["shards"], totals);
     let node = status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == world.id(1)).unwrap();
     assert_eq!(node["state"], "live");
     assert_eq!(node["role"], "learner");

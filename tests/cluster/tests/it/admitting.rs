@@ -147,6 +147,26 @@ fn a_token_for_some_workloads_does_nothing_else_and_one_with_an_end_ends() {
 }
 
 #[test]
+fn join_token_expires_with_its_creator() {
+    check(Options::of(1), |cluster| {
+        crate::upgrading::wait_for_newest_level(cluster)?;
+        let creator =
+            cluster.cli(&["token", "create", "--role=admin", "--name=brief", "--expires-in=600"])?;
+        let create = |options: &[&str]| {
+            let mut command = cluster.cli_command(&[&["token", "create", "--json"], options].concat())?;
+            anyhow::Ok(command.env("SHARDLOOM_ADMIN_TOKEN", creator.trim()).output()?)
+        };
+        let default: serde_json::Value = serde_json::from_slice(&create(&[])?.stdout)?;
+        ensure!(matches!(default["expires_in_s"].as_u64(), Some(1..=600)), "{default}");
+        ensure!(create(&["--expires-in=60"])?.status.success());
+        let longer = create(&["--expires-in=1h"])?;
+        let output = String::from_utf8([longer.stdout, longer.stderr].concat())?;
+        ensure!(!longer.status.success() && output.contains("outlives it"), "{output}");
+        Ok(())
+    });
+}
+
+#[test]
 fn no_token_with_limits_is_made_while_a_node_would_take_it_for_one_without() {
     let older =
         options().and_then(|options| Ok(Options { binary: Some(artefacts::older_binary()?), ..options }));

@@ -111,6 +111,8 @@ fn late_calls_and_tries_of_messages_and_timers_are_counted_and_given_up_ones_go_
         ensure!(cluster.cli(&["timers", "w", "--run-all"])?.starts_with("retrying 3 dead-lettered timer(s)"));
         cluster.wait("them to fail again", SOON, |cluster| counted(cluster, 6))?;
         ensure!(cluster.cli(&["timers", "w", "--drop-all"])?.starts_with("deleted 2 dead-lettered timer(s)"));
+        let audit = cluster.cli(&["audit"])?;
+        ensure!(audit.contains("drop 2 timer(s) in w") && !audit.contains("drop the timer"), "{audit}");
         ensure!(cluster.cli(&["timers", "w"])?.contains("daily"), "the repeated one is gone");
         // One that is set anew between the list and the change.
         cluster.call(0, "w", "bob", "set", b"once +600000 add 1")?.good()?;

@@ -178,7 +178,7 @@ fn a_state_by_shard_becomes_one_by_key_once_each_row_has_an_object() {
         first.args(["-c", no_room]).arg(plain.get_program()).args(plain.get_args());
         first.env_clear().envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?))));
         let first = String::from_utf8(first.output()?.stderr)?;
-        ensure!(first.contains("the same command again to resume"), "{first}");
+        ensure!(first.contains("stays offline until you run `shardloom operations resume"), "{first}");
         cluster.cli(&words)?;
         ensure!(cluster.cli(&["objects", "w"])?.lines().eq(KEYS));
         ensure!(said(cluster, "w", "adam", "notes", "")? == "adam\n");

@@ -230,7 +230,7 @@ fn who_drains_one_of_three_nodes_is_told_first_and_asked_at_a_terminal() {
         cluster.deploy("counter", "counter", &[])?;
         let node = (cluster.leader()? + 1) % 3;
         let id = cluster.id_of(node)?;
-        let loss = "with a single voter";
+        let loss = "one more failure can stop the cluster";
         let state = |cluster: &Cluster| -> Result<NodeState> {
             let nodes = cluster.status(cluster.any()?)?.nodes;
             Ok(nodes.into_iter().find(|node| node.id == id).context("it is gone")?.state)

@@ -154,6 +154,17 @@ fn outdated_client_starts_nothing() {
 }
 
 #[test]
+fn deletion_from_before_the_end_of_a_restore_is_rejected() {
+    let mut log = Log::new(OPERATIONS_SINCE);
+    log.apply(ControlCommand::RemoveWorkload(RemoveWorkload { name: NAME.into() })).unwrap();
+    log.apply(restore(partial())).unwrap();
+    let since = log.index;
+    log.apply(restore(RestoreChange::End { restore: since })).unwrap();
+    let deletion = AdminStep::DeleteState { since, deletion: DeleteState { name: NAME.into() } };
+    assert_eq!(log.apply(deletion.into()), Err(OperationError::Outdated { subject: NAME.into() }.into()));
+}
+
+#[test]
 fn conversion_keeps_its_host_and_its_versions() {
     let mut log = Log::new(OPERATIONS_SINCE);
     let with_host = |name: &str, replaces| {
@@ -202,4 +213,18 @@ fn aborted_backup_cannot_be_renewed() {
     log.apply(AdminStep::Abort { operation: log.index }.into()).unwrap();
     assert!(log.apply(ControlCommand::RetainForBackup(retain(9))).is_err());
     assert_eq!(log.state.messages_retained_until(), 0);
+}
+
+#[test]
+fn superseded_backup_releases_messages() {
+    let deletion = ControlCommand::DeleteState(DeleteState { name: NAME.into() });
+    for command in [deletion, restore(partial())] {
+        let mut log = Log::new(OPERATIONS_SINCE);
+        let invocation = Invocation { directory: Some("backup".into()), ..Invocation::default() };
+        let first = FirstStep::Backup(retain(9));
+        log.apply(AdminStep::Begin { since: log.index, invocation, first }.into()).unwrap();
+        assert_eq!(log.state.messages_retained_until(), 9);
+        log.apply(command).unwrap();
+        assert_eq!(log.state.messages_retained_until(), 0);
+    }
 }

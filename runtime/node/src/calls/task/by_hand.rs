@@ -88,7 +88,7 @@ impl ShardTask {
             Err(error) => Err(error),
         };
         let written = self.unless_deleted(job, written);
-        self.ended(workload, written, Ok(Ok(reply)), at, opened.state.last())
+        self.ended_without_guest(workload, written, reply, at, opened.state.last())
     }
 
     /// The refusal of what is for objects, where the workload has none.

@@ -113,13 +113,8 @@ impl ShardTask {
         };
         let written = write(&self.context, job, opened, changes, (at.1, &reply)).await;
         let written = self.unless_deleted(job, written);
-        self.ended(
-            workload,
-            written,
-            Ok(Ok(reply)),
-            at,
-            inbox::confirmed_after(AllRules, opened.state.last()),
-        )
+        let upto = inbox::confirmed_after(AllRules, opened.state.last());
+        self.ended_without_guest(workload, written, reply, at, upto)
     }
 
     /// Has the guest carry out the oldest message that waits for a key, and notes in the same batch what

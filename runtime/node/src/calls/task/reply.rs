@@ -56,6 +56,22 @@ impl ShardTask {
         }
     }
 
+    /// The outcome of a write that ran no guest. If it is too large, the request is at fault.
+    pub(super) fn ended_without_guest(
+        &self,
+        workload: &Workload,
+        written: Result<Wrote, NotWritten>,
+        reply: GuestReply,
+        at: (Epoch, u64),
+        upto: Position,
+    ) -> Ended {
+        let Err(NotWritten::TooLarge(reason)) = written else {
+            return self.ended(workload, written, Ok(Ok(reply)), at, upto);
+        };
+        let problem = Problem::new(Code::BodyTooLarge, format!("the request cannot be stored: {reason}"));
+        Ended { outcome: Outcome::Failed(problem.at(at.0)), wrote: Wrote::Nothing, upto }
+    }
+
     /// Whether the shard is about to go to a node that has room: its caller is better off late than refused.
     fn is_moving(&self, full_for: Duration) -> bool {
         full_for < FULL_MOVE_WAIT && self.context.cluster.view().has_room_elsewhere()

@@ -1,6 +1,7 @@
 //! `/v1/admin/access`: tokens of the API, with roles.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use shardloom_api::access::{AccessSecret, AccessToken, Bounds, Holder, NewAccessToken, Revoked, TokenState};
 use shardloom_api::moment::Since;
@@ -55,9 +56,7 @@ pub async fn create(
     }
     let limits = TokenLimits { workloads, ends_at_unix_ms: end(&server, expires_in_s)? };
     if !outlives_none(&asked.by, &limits) {
-        let words = "a token cannot create a token that outlives it: set expires_in_s (--expires-in) \
-            within its remaining lifetime";
-        return Err(Problem::new(Code::Forbidden, words));
+        return Err(outlives_creator());
     }
     let failed =
         |error: getrandom::Error| Problem::new(Code::Internal, format!("cannot generate a token: {error}"));
@@ -81,12 +80,37 @@ fn end(server: &NodeServer, expires_in_s: Option<u64>) -> Result<Option<u64>, Pr
             format!("expires_in_s must be from 1 to {LIFE_S_MAX}: omit it for a token that never expires");
         return Err(Problem::new(Code::BadRequest, words));
     }
-    let unknown = || {
-        let words = "cluster time is unknown until a majority of voters report their clocks: retry shortly";
-        Problem::new(Code::Overloaded, words)
+    Ok(Some(now_unix_ms(server)? + life_s * 1_000))
+}
+
+fn now_unix_ms(server: &NodeServer) -> Result<u64, Problem> {
+    server.router.time.now().ok_or_else(|| {
+        let message = "cluster time is unknown until a majority of voters report their clocks: retry shortly";
+        Problem::new(Code::Overloaded, message)
+    })
+}
+
+/// The lifetime of a new join token. The default is shortened so that the token expires with its creator.
+pub(super) fn join_token_lifetime(
+    server: &NodeServer,
+    creator: &AllowedAct,
+    requested_s: Option<u64>,
+) -> Result<Duration, Problem> {
+    let lifetime = requested_s.map_or_else(|| server.timings.token_life(), Duration::from_secs);
+    let Some(expiry) = creator.limits().and_then(|limits| limits.ends_at_unix_ms) else {
+        return Ok(lifetime);
     };
-    let now = server.router.time.now().ok_or_else(unknown)?;
-    Ok(Some(now + life_s * 1_000))
+    let remaining = Duration::from_secs(expiry.saturating_sub(now_unix_ms(server)?) / 1_000);
+    if remaining.is_zero() || (requested_s.is_some() && lifetime > remaining) {
+        return Err(outlives_creator());
+    }
+    Ok(lifetime.min(remaining))
+}
+
+fn outlives_creator() -> Problem {
+    let message = "a token cannot create a token that outlives it: set expires_in_s (--expires-in) within \
+        its remaining lifetime";
+    Problem::new(Code::Forbidden, message)
 }
 
 /// Whether a token with these limits ends no later than the one that makes it.

@@ -1,7 +1,6 @@
 //! `POST /v1/admin/...` for nodes: tokens, step-down, add, drain, remove, quarantine, release.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use shardloom_api::access::{JoinToken, NewJoinToken};
 use shardloom_api::nodes::{Changed, NodeState, Quarantine, Removal, SteppedDown};
@@ -9,6 +8,7 @@ use shardloom_control::operations::{self, Decide, Decision, Release, RemoveMembe
 use shardloom_control::{ControlCommand, Level, MemberStanding};
 use shardloom_sharding::ids::NodeId;
 
+use super::access::join_token_lifetime;
 use crate::access::AllowedAct;
 use crate::front::asked::Asked;
 use crate::problem::{Code, Problem};
@@ -23,7 +23,7 @@ pub async fn create_token(
     server: Arc<NodeServer>,
     asked: Asked<(), NewJoinToken>,
 ) -> Result<JoinToken, Problem> {
-    let life = asked.body.expires_in_s.map_or_else(|| server.timings.token_life(), Duration::from_secs);
+    let life = join_token_lifetime(&server, &asked.by, asked.body.expires_in_s)?;
     let token = server.cluster.create_token(&asked.by, life).await?;
     Ok(JoinToken { token, expires_in_s: life.as_secs() })
 }

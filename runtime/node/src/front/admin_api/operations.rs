@@ -6,6 +6,7 @@ use shardloom_api::operations::{
     Aborted, AdminOperation, Completed, OperationList, OperationState, OperationSummary, OperationType,
     StartOperation,
 };
+use shardloom_control::TokenRole;
 use shardloom_control::admin_operations::{self as control, Ending, OPERATIONS_SINCE, OperationKind};
 use shardloom_control::operations::{AdminStep, FirstStep, RetainForBackup, StartConversion};
 
@@ -16,7 +17,7 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// `GET /v1/admin/operations`
-pub async fn list(server: Arc<NodeServer>, _: Asked) -> Result<OperationList, Problem> {
+pub async fn list(server: Arc<NodeServer>, asked: Asked) -> Result<OperationList, Problem> {
     let view = server.cluster.view();
     let ended = view.operations.ended().rev().map(|ended| AdminOperation {
         state: match ended.ending {
@@ -28,9 +29,13 @@ pub async fn list(server: Arc<NodeServer>, _: Asked) -> Result<OperationList, Pr
         ended_at: Some(ended.index),
         ..describe(&ended.operation)
     });
+    let redact = |operation: AdminOperation| match asked.role {
+        TokenRole::Admin => operation,
+        _ => AdminOperation { token: None, directory: None, options: Vec::new(), ..operation },
+    };
     Ok(OperationList {
         index: (view.formats >= OPERATIONS_SINCE).then_some(view.applied),
-        operations: view.operations.running().map(describe).chain(ended).collect(),
+        operations: view.operations.running().map(describe).chain(ended).map(redact).collect(),
     })
 }
 

@@ -10,7 +10,7 @@ use shardloom_api::place::{ObjectPlace, PLACE, PlaceQuery};
 use super::neighbours::Neighbours;
 use super::status::name as id;
 use crate::front::asked::{Segment, query};
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::server::NodeServer;
 
 /// `GET /v1/workloads/{name}/object`
@@ -22,7 +22,7 @@ pub async fn place(
 ) -> Result<Json<ObjectPlace>, Problem> {
     let PlaceQuery { key, here } = query(wanted.as_deref().unwrap_or_default())?;
     let view = server.cluster.view();
-    let unknown = || Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found"));
+    let unknown = || Problem::unknown_workload(&view, &name);
     let workload = view.workloads.get(&name).ok_or_else(unknown)?;
     let shard = server.router.place(&view, workload, &key).await?;
     let owner = view.map.owner(shard);

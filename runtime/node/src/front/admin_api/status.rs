@@ -73,6 +73,7 @@ pub async fn status(server: Arc<NodeServer>, _: Asked) -> Result<Status, Problem
         let state = shard_state(&view, &serving, shard);
         shards.served += u32::from(state == ShardState::Served);
         shards.unavailable += u32::from(state == ShardState::Unavailable);
+        shards.under_replicated += u32::from(view.map.replicas(shard).len() < view.replicas as usize);
     }
     let (health, troubles) = health::check(&view, &answered, &assessment, shards, clock::now());
     let warnings: Vec<String> =

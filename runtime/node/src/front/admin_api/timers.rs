@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shardloom_api::timers::{Acted, Change, ListQuery, Timers};
+use shardloom_api::timers::{Acted, Change, ListQuery, ManyTimers, Timers, TimersChanged};
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::SetPaused;
 
@@ -19,6 +19,15 @@ pub async fn list(server: Arc<NodeServer>, asked: Asked<ListQuery>) -> Result<Ti
 /// `POST /v1/workloads/{name}/timers`
 pub async fn change(server: Arc<NodeServer>, asked: Asked<(), Change>) -> Result<Acted, Problem> {
     listing::change(&server, &asked.by, &asked.parameter, asked.body).await
+}
+
+/// `POST /v1/workloads/{name}/timers/many`
+pub async fn change_many(
+    server: Arc<NodeServer>,
+    asked: Asked<(), ManyTimers>,
+) -> Result<TimersChanged, Problem> {
+    let changed = listing::change_many(&server, &asked.by, &asked.parameter, asked.body.changes).await?;
+    Ok(TimersChanged { changed })
 }
 
 /// `POST /v1/workloads/{name}/pause`

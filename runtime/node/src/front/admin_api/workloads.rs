@@ -21,7 +21,7 @@ use crate::operate::state::survey::{Survey, survey};
 use crate::operate::status::version_survey;
 use crate::operate::undeploy::{self, Leaving};
 use crate::operate::versions::{self, Changed};
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::telemetry::latencies::quantile;
 use crate::view::{self, View};
@@ -39,7 +39,7 @@ pub async fn list(server: Arc<NodeServer>, asked: Asked) -> Result<Vec<Workload>
 /// `GET /v1/workloads/{name}`
 pub async fn show(server: Arc<NodeServer>, asked: Asked) -> Result<WorkloadDetails, Problem> {
     let (view, name) = (server.cluster.view(), asked.parameter);
-    let unknown = || Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found"));
+    let unknown = || Problem::unknown_workload(&view, &name);
     let workload = view.workloads.get(&name).ok_or_else(unknown)?;
     let survey = version_survey::survey(&server, &view, workload).await;
     let mut shown = row(&server, &view, workload, asked.role);

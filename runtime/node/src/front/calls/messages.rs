@@ -125,6 +125,10 @@ async fn look(server: &NodeServer, uri: &Uri, from: &HeaderMap) -> Result<Respon
     let ticket = u64::from_str_radix(id, 16).map_err(|_| unknown())?;
     let until = Instant::now() + Duration::from_millis(wait_ms.min(server.timings.call_max_ms));
     Ok(match sent::fate(server, (&workload, &key, ticket), until).await? {
+        SentFate::Waits(_) if view.paused.contains(&workload) => {
+            let reason = format!("delivery is paused; run `shardloom resume {workload}` to resume it\n");
+            (StatusCode::ACCEPTED, reason).into_response()
+        }
         SentFate::Waits(trouble) => {
             let words = trouble
                 .map_or_else(String::new, |trouble| format!("the message will be retried: {trouble}\n"));

@@ -168,8 +168,10 @@ where
             (listener.accept().await, room)
         };
         tokio::select! {
+            biased;
             () = &mut end => break,
-            () = quiet => break,
+            // Reap finished connections so that the set does not grow.
+            Some(_) = connections.join_next() => {}
             ((io, from), room) = accepted => {
                 let (routes, bounds, shutdown) = (routes.clone(), bounds.clone(), shutdown.clone());
                 // The semaphore is never closed.
@@ -177,8 +179,8 @@ where
                 let seat = Arc::new(Seat::new(room, bounds.waits.open.clone()));
                 connections.spawn(follow(async move { serve_one((io, from, seat), routes, &bounds, &shutdown).await }));
             }
-            // Ended ones are taken out as they end, so that the set does not grow.
-            Some(_) = connections.join_next() => {}
+            // Polled last, because closing the listener would reset a connection that is waiting.
+            () = quiet => break,
         }
     }
     drop(listener);

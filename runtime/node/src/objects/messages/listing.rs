@@ -16,6 +16,7 @@ use shardloom_sharding::ids::NodeId;
 
 use crate::access::AllowedAct;
 use crate::calls::errand::Errand;
+use crate::calls::router::find_workload::check_not_restoring;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escaped;
 use crate::objects::in_turn;
@@ -44,12 +45,13 @@ impl Row for MessageFound {
 /// A page of the messages for a workload, over all shards, by key and number.
 ///
 /// # Errors
-/// There is no such workload.
+/// The workload does not exist, or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Messages, Problem> {
     let view = server.cluster.view();
     if !view.workloads.contains_key(name) {
-        return Err(Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found")));
+        return Err(Problem::unknown_workload(&view, name));
     }
+    check_not_restoring(&view, name)?;
     let limit = query.limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
     let after = query.after_key.map(|key| (key, query.after_number.unwrap_or_default()));
     let ask =
@@ -59,6 +61,7 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<M
         .live_nodes()
         .zip(told)
         .filter_map(|(node, found)| found.map(|found| (node, found.messages, found.shards)));
+    check_not_restoring(&server.cluster.view(), name)?;
     let page = paging::merged(&view, told.collect(), limit);
     // The page before has ended with a message for this key.
     let mut key_before = ask.after.map(|(key, _)| key);

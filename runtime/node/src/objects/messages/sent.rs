@@ -48,7 +48,7 @@ pub async fn fate(
 
 async fn look(server: &NodeServer, (workload, key, ticket): (&str, &str, u64)) -> Result<SentFate, Problem> {
     let view = server.cluster.view();
-    let unknown = || Problem::new(Code::UnknownWorkload, format!("workload {workload:?} not found"));
+    let unknown = || Problem::unknown_workload(&view, workload);
     let shard = server.router.place(&view, view.workloads.get(workload).ok_or_else(unknown)?, key).await?;
     let ask = SentAsk { workload: workload.to_owned(), key: key.to_owned(), shard, ticket };
     let fate = match view.map.owner(shard) {

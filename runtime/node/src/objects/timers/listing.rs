@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
+use shardloom_api::messages::CHANGES_MAX;
 use shardloom_api::timers::{Act, Acted, Change, ListQuery, Timer as Row, Timers};
 use shardloom_control::Level;
 use shardloom_host::StateError;
@@ -16,6 +17,7 @@ use shardloom_sharding::ids::NodeId;
 
 use crate::access::AllowedAct;
 use crate::calls::errand::Errand;
+use crate::calls::router::find_workload::check_not_restoring;
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escaped;
@@ -47,12 +49,13 @@ impl paging::Row for TimerFound {
 /// A page of the timers of a workload, over all shards, by key and name.
 ///
 /// # Errors
-/// There is no such workload.
+/// The workload does not exist, or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Timers, Problem> {
     let view = server.cluster.view();
     if !view.workloads.contains_key(name) {
-        return Err(Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found")));
+        return Err(Problem::unknown_workload(&view, name));
     }
+    check_not_restoring(&view, name)?;
     let limit = query.limit.unwrap_or(TIMERS_DEFAULT).clamp(1, TIMERS_MAX);
     let after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
     let ask = TimersAsk { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
@@ -61,6 +64,7 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<T
         .live_nodes()
         .zip(told)
         .filter_map(|(node, found)| found.map(|found| (node, found.timers, found.shards)));
+    check_not_restoring(&server.cluster.view(), name)?;
     let page = paging::merged(&view, told.collect(), limit);
     let shown = |(node, timer)| shown(timer, paging::circumstances(server, &view, name, node));
     Ok(Timers {
@@ -141,22 +145,57 @@ pub async fn change(
     workload: &str,
     change: Change,
 ) -> Result<Acted, Problem> {
-    let Change { key, name, act, given_up } = change;
-    if given_up {
+    let errand = errand(server, &change).await?;
+    let what = format!("{} the timer {:?} of {:?} in {workload}", change.act, change.name, change.key);
+    in_turn::by_hand(server, (by, what), (workload, &change.key), errand).await.map(|_| Acted {})
+}
+
+/// Runs or deletes several timers in order, and writes one audit entry. Returns the number that were found.
+///
+/// # Errors
+/// A change fails. The changes before it remain in effect.
+pub async fn change_many(
+    server: &NodeServer,
+    by: &AllowedAct,
+    workload: &str,
+    changes: Vec<Change>,
+) -> Result<usize, Problem> {
+    if changes.len() > CHANGES_MAX {
+        return Err(Problem::new(
+            Code::BadRequest,
+            format!("a request can change at most {CHANGES_MAX} timers"),
+        ));
+    }
+    let errands = try_join_all(changes.iter().map(|change| errand(server, change))).await?;
+    let (mut run, mut dropped, mut failed) = (0, 0, None);
+    for (change, errand) in changes.iter().zip(errands) {
+        match in_turn::run(server, (workload, &change.key), errand).await {
+            Ok(_) if change.act == Act::Drop => dropped += 1,
+            Ok(_) => run += 1,
+            Err(problem) if problem.code == Code::NotFound => {}
+            Err(problem) => {
+                failed = Some(problem);
+                break;
+            }
+        }
+    }
+    let what = format!("run {run} and drop {dropped} timer(s) in {workload}");
+    server.cluster.note(by, (what, None), None).await;
+    failed.map_or(Ok(run + dropped), Err)
+}
+
+async fn errand(server: &NodeServer, change: &Change) -> Result<Errand, Problem> {
+    if change.given_up {
         let refused =
             |words| Problem::new(Code::Refused, format!("cannot change all dead-lettered timers: {words}"));
         builds::reaches(&server.cluster, GIVEN_UP_ALONE_SINCE).await.map_err(refused)?;
     }
-    let (act, words) = match act {
-        Act::Run if given_up => (TimerAct::RunGivenUp, "run"),
-        Act::Drop if given_up => (TimerAct::DropSetAside, "drop"),
-        Act::Run => (TimerAct::RunNow, "run"),
-        Act::Drop => (TimerAct::Drop, "drop"),
-        Act::Unknown => {
-            return Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`"));
-        }
+    let act = match (change.act, change.given_up) {
+        (Act::Run, true) => TimerAct::RunGivenUp,
+        (Act::Drop, true) => TimerAct::DropSetAside,
+        (Act::Run, false) => TimerAct::RunNow,
+        (Act::Drop, false) => TimerAct::Drop,
+        (Act::Unknown, _) => return Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`")),
     };
-    let what = format!("{words} the timer {name:?} of {key:?} in {workload}");
-    let errand = Errand::Timer(Arc::new(TimerTurn { name, act }));
-    in_turn::by_hand(server, (by, what), (workload, &key), errand).await.map(|_| Acted {})
+    Ok(Errand::Timer(Arc::new(TimerTurn { name: change.name.clone(), act })))
 }

@@ -10,7 +10,7 @@ use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::timing::Time;
 use shardloom_sharding::route::Progress;
 
-use super::tolerance::{next_failure, node_warning, zone_warning};
+use super::tolerance::{next_failure, node_warning, single_replica_warning, zone_warning};
 use crate::cluster::tolerance::Assessment;
 use crate::view::{Member, View};
 
@@ -25,7 +25,8 @@ pub fn check(
     if let Some(outage) = outage(view, answered, now) {
         return (Health::Down, vec![outage]);
     }
-    let (lost, silent) = (unavailable(view).or_else(|| ownerless(shards)), silent(view, assessment, now));
+    let lost = unavailable(view, assessment).or_else(|| ownerless(shards));
+    let silent = silent(view, assessment, now);
     let health = match (&lost, &silent) {
         (Some(_), _) => Health::Down,
         (None, Some(_)) => Health::Degraded,
@@ -33,7 +34,7 @@ pub fn check(
     };
     let nodes = silent.or_else(|| node_warning(view, &assessment.tolerance));
     let zones = zone_warning(view, &assessment.tolerance).filter(|_| lost.is_none());
-    (health, lost.into_iter().chain(nodes).chain(zones).collect())
+    (health, lost.into_iter().chain(nodes).chain(single_replica_warning(view)).chain(zones).collect())
 }
 
 /// Who leads with a majority behind it: a leader that is cut off does not know better.
@@ -91,12 +92,13 @@ fn silent(view: &View, assessment: &Assessment, now: Time) -> Option<String> {
     ))
 }
 
-fn unavailable(view: &View) -> Option<String> {
+fn unavailable(view: &View, assessment: &Assessment) -> Option<String> {
     let lost = view.unsettled.values().filter(|progress| **progress == Progress::Unavailable).count();
+    let start = if assessment.down.is_empty() { "" } else { " Start the nodes that are down." };
     (lost > 0).then(|| {
         format!(
-            "{lost} of {} shards are unavailable: too few of their replicas are reachable and intact. Start \
-             the nodes that are down. To list them, run `shardloom repair shards` (a dry run). Do not \
+            "{lost} of {} shards are unavailable: too few of their replicas are reachable and intact.{start} \
+             To list the shards and the ways to recover, run `shardloom repair shards` (a dry run). Do not \
              remove a node whose disk may be recoverable, because it may hold the last replica",
             view.shard_count()
         )

@@ -40,6 +40,17 @@ pub(super) fn node_warning(view: &View, tolerance: &Tolerance) -> Option<String>
     })
 }
 
+/// Warns about shards that are stored on one disk, although the cluster is set up to replicate them.
+pub(super) fn single_replica_warning(view: &View) -> Option<String> {
+    let single = view.map.shards().filter(|shard| view.map.replicas(*shard).len() == 1).count();
+    (single > 0 && view.replicas > 1 && active(view).count() > 1).then(|| {
+        format!(
+            "{single} of {} shards have only one replica, so the loss of one disk can lose data",
+            view.shard_count()
+        )
+    })
+}
+
 /// Names the zones whose loss is not survivable. A cluster in a single zone gets no warning.
 pub(super) fn zone_warning(view: &View, tolerance: &Tolerance) -> Option<String> {
     let members = view.members.values().filter(|member| member.state != NodeState::Pending);

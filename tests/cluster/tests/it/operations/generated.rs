@@ -199,7 +199,10 @@ impl<'a> Schedule<'a> {
         self.trace.push(format!("{:?}: {request}", self.actors[actor].run.command));
         self.actors[actor].process.send()?;
         let is_deletion = self.actors[actor].run.command == Command::Delete && request.starts_with("DELETE");
-        let seen = if is_deletion && self.model.serving().is_some() {
+        let seen = if is_deletion
+            && self.model.serving().is_some()
+            && self.model.is_current(&self.actors[actor].run)
+        {
             // The response stays in flight, so other commands overlap the removal of the rows.
             until("the deletion to take effect", DEADLINE, || {
                 ensure!(self.observe()? == Observation::Deleted, "the workload still exists");
@@ -294,7 +297,7 @@ impl<'a> Schedule<'a> {
         self.trace.push(format!("spawn {}", arguments.join(" ")));
         let upstream = self.cluster.node(0).addresses.http;
         let process = SteppedCommand::spawn(self.cluster.cli_command(arguments)?, upstream)?;
-        let run = Run { command, has_started: false, has_acted: false, is_fulfilled: false };
+        let run = Run { command, started_in: None, has_acted: false, is_fulfilled: false };
         self.actors.push(Actor { process, run, spawned_at: self.model.now() });
         Ok(())
     }

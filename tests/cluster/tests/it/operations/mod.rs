@@ -86,6 +86,24 @@ fn interrupted_restore_stays_locked_across_a_restart_and_resumes() {
 }
 
 #[test]
+fn partial_restore_is_not_listed() {
+    with_shop(|cluster| {
+        cluster.deploy("counter", "carts", &["--state-scope", "object"])?;
+        cluster.call(0, "carts", "ada", "add", b"1")?.good()?;
+        let monday = back_up(cluster, "monday")?;
+        let restore = hold(cluster, &["restore", &monday, "--workload", "carts"], RESTORE_ROWS)?;
+        let reads: [&[&str]; 4] =
+            [&["objects", "carts"], &["state", "carts", "ada"], &["timers", "carts"], &["messages", "carts"]];
+        for read in reads {
+            refused(cluster, read, "carts is being restored")?;
+        }
+        let (code, stderr) = release(restore)?;
+        ensure!(code == Some(0), "{stderr}");
+        reads.iter().try_for_each(|read| cluster.cli(read).map(drop))
+    });
+}
+
+#[test]
 fn delayed_restore_does_not_repeat_a_completed_one() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
@@ -112,6 +130,61 @@ fn restore_rejects_a_deploy_after_its_access_check() {
 }
 
 #[test]
+fn delayed_deletion_spares_a_later_restore() {
+    with_shop(|cluster| {
+        let monday = back_up(cluster, "monday")?;
+        let deletion = hold(cluster, &["undeploy", "shop", "--delete-state", "--yes"], "DELETE ")?;
+        cluster.cli(&["restore", &monday, "--workload", "shop"])?;
+        script(cluster, "set ada 7")?;
+        let (code, stderr) = release(deletion)?;
+        ensure!(code == Some(1) && stderr.contains("nothing was changed"), "{stderr}");
+        expect_value(cluster, "7")
+    });
+}
+
+#[test]
+fn whole_restore_locks_workloads_that_are_not_deployed_yet() {
+    with_shop(|cluster| {
+        let monday = back_up(cluster, "monday")?;
+        script(cluster, "set ada 6")?;
+        let tuesday = back_up(cluster, "tuesday")?;
+        cluster.cli(&["undeploy", "shop", "--delete-state"])?;
+        drop(hold(cluster, &["restore", &monday], RESTORE_ROWS)?);
+        let id = id_of(cluster, OperationType::Restore)?;
+        let status = cluster.call(0, "shop", "ada", "", b"get ada")?.status;
+        ensure!(status == 503, "a call during the restore gets {status}");
+        refused(cluster, &["objects", "shop"], &format!("(operation {id})"))?;
+        let listed = cluster.cli(&["workloads"])?;
+        ensure!(listed.contains(&format!("operation {id} (restore) locks all workloads")), "{listed}");
+        refused(cluster, &["operations", "resume", &id, "--directory", &tuesday], &monday)?;
+        cluster.cli(&["operations", "resume", &id])?;
+        expect_value(cluster, "5")
+    });
+}
+
+#[test]
+fn paused_workload_is_reported_to_a_waiting_sender() {
+    with_shop(|cluster| {
+        cluster.cli(&["pause", "shop"])?;
+        let arguments = ["send", "shop", "ada", "--body", "set ada 6", "--wait"];
+        let mut sender = hold(cluster, &arguments, "GET /v1/sent/")?;
+        sender.send()?;
+        sender.receive()?;
+        cluster.cli(&["resume", "shop"])?;
+        let (code, stderr) = release(sender)?;
+        ensure!(code == Some(0) && stderr.contains("delivery is paused"), "{stderr}");
+        expect_value(cluster, "6")
+    });
+}
+
+#[test]
+fn oversized_message_is_the_senders_error() {
+    with_shop(|cluster| {
+        refused(cluster, &["send", "shop", "ada", "--body", &"x".repeat(62_000)], "too-large")
+    });
+}
+
+#[test]
 fn aborted_conversion_serves_again() {
     with_shop(|cluster| {
         let (first, second) = (directory(cluster, "first"), directory(cluster, "second"));
@@ -122,7 +195,7 @@ fn aborted_conversion_serves_again() {
         cluster.cli(&["operations", "abort", &id])?;
         script(cluster, "set ada 8")?;
         let (code, stderr) = release(conversion)?;
-        ensure!(code == Some(1) && stderr.contains("was aborted"), "{stderr}");
+        ensure!(code == Some(1) && stderr.contains("was aborted, which redeployed shop"), "{stderr}");
         expect_value(cluster, "8")
     });
 }

@@ -60,8 +60,8 @@ enum Phase {
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) command: Command,
-    /// Whether it has sent its first request.
-    pub(super) has_started: bool,
+    /// The workload's generation at the command's first request.
+    pub(super) started_in: Option<u64>,
     /// Whether one of its own requests has changed the workload.
     pub(super) has_acted: bool,
     /// Whether the result that it asks for has held since it started, whichever command brought it about.
@@ -77,12 +77,14 @@ pub(super) struct Model {
     backups: BTreeMap<String, std::ops::Range<usize>>,
     /// How often an operation has locked the workload.
     pub(super) locks: u64,
+    /// How often a command other than `erase` has changed the workload.
+    generation: u64,
 }
 
 impl Model {
     pub(super) fn new(first: Snapshot) -> Model {
         let history = vec![Some(first.clone())];
-        Model { phase: Phase::Serving(first), history, backups: BTreeMap::new(), locks: 0 }
+        Model { phase: Phase::Serving(first), history, backups: BTreeMap::new(), locks: 0, generation: 0 }
     }
 
     pub(super) fn serving(&self) -> Option<&Snapshot> {
@@ -104,6 +106,11 @@ impl Model {
     /// The position of the current state in the history.
     pub(super) fn now(&self) -> usize {
         self.history.len() - 1
+    }
+
+    /// Whether no command has changed the workload since `run` started.
+    pub(super) fn is_current(&self, run: &Run) -> bool {
+        run.started_in.is_none_or(|generation| generation == self.generation)
     }
 
     pub(super) fn backups(&self) -> Vec<String> {
@@ -144,7 +151,7 @@ impl Model {
 
     /// Checks what is seen after a request of `runs[actor]`, and advances the model.
     pub(super) fn step(&mut self, runs: &mut [&mut Run], actor: usize, seen: Observation) -> Result<()> {
-        runs[actor].has_started = true;
+        runs[actor].started_in.get_or_insert(self.generation);
         let mut completed = None;
         if seen != self.expected() {
             let Some(next) = self.transition(runs[actor], &seen) else {
@@ -158,9 +165,10 @@ impl Model {
                 _ => None,
             };
             runs[actor].has_acted = true;
+            self.generation += u64::from(!matches!(runs[actor].command, Command::Erase { .. }));
             self.enter(next);
         }
-        for run in runs.iter_mut().filter(|run| run.has_started) {
+        for run in runs.iter_mut().filter(|run| run.started_in.is_some()) {
             run.is_fulfilled |= match &run.command {
                 Command::Deploy { .. } | Command::Rollback => run.has_acted,
                 Command::Delete => matches!(self.phase, Phase::Deleted),
@@ -181,7 +189,8 @@ impl Model {
         };
         let Observation::Serving(new) = seen else {
             return match (&run.command, &self.phase, seen) {
-                (Command::Delete, Phase::Serving(_), Observation::Deleted) if is_first => {
+                // A delayed deletion must not remove what a later deploy or restore has created.
+                (Command::Delete, Phase::Serving(_), Observation::Deleted) if self.is_current(run) => {
                     Some(Phase::Deleted)
                 }
                 // A restore that another run has completed must not start again and discard later writes.
