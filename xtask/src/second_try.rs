@@ -21,7 +21,7 @@ pub(crate) fn run(program: &Program, arguments: &[String]) -> Result<Vec<String>
     }
     eprintln!("once more, each alone: {}", failed.join(", "));
     let alone = ["--exact", "--test-threads=1"].map(str::to_owned).into_iter().chain(failed.clone());
-    if let Err(again) = program.step(&alone.collect::<Vec<_>>())?.run() {
+    if let Err(again) = program.step(&alone.collect::<Vec<_>>())?.run_and_read(|_| {}) {
         bail!("{again:#}, at the second try, too");
     }
     Ok(failed)

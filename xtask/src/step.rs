@@ -70,15 +70,17 @@ impl Step {
         eprintln!("==> {}", self.shown);
         self.command.stdout(Stdio::piped());
         let mut running = self.start()?;
+        let mut failures = Failures::default();
         for line in
             running.child.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n'))
         {
             let line = line?;
             let line = String::from_utf8_lossy(&line);
             println!("{line}");
+            failures.read(&line);
             read(&line);
         }
-        running.end()
+        running.end().map_err(|error| failures.append_to(error))
     }
 
     /// Runs it, and returns what it writes to standard output.
@@ -117,6 +119,26 @@ impl Step {
     pub(crate) fn succeeds(mut self) -> bool {
         let status = self.command.stdout(Stdio::null()).stderr(Stdio::null()).status();
         status.is_ok_and(|status| status.success())
+    }
+}
+
+/// The first lines of a test binary's `failures:` section. They are repeated with the error, because the
+/// final lines are often the only part of a CI log that is read.
+#[derive(Default)]
+struct Failures(Vec<String>);
+
+impl Failures {
+    const LINES_MAX: usize = 30;
+
+    fn read(&mut self, line: &str) {
+        let has_started = !self.0.is_empty() || line == "failures:";
+        if has_started && !line.is_empty() && self.0.len() < Self::LINES_MAX {
+            self.0.push(line.to_owned());
+        }
+    }
+
+    fn append_to(self, error: anyhow::Error) -> anyhow::Error {
+        if self.0.is_empty() { error } else { anyhow::anyhow!("{error:#}\n{}", self.0.join("\n")) }
     }
 }
 

@@ -168,7 +168,7 @@ fn run_within(programs: Vec<&Program>) -> Result<Vec<Error>> {
         }
     }
     for program in others {
-        let done = program.step(&threads)?.run();
+        let done = program.step(&threads)?.run_and_read(|_| {});
         failed.extend(done.and_then(|()| program.note_passed()).err());
     }
     for (program, running) in beside {
