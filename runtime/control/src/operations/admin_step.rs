@@ -307,11 +307,11 @@ impl ControlState {
         if self.admin_operations.ending(id) == Some(ending) {
             return Ok(());
         }
-        let OperationKind::Backup { token, .. } = self.admin_operations.get(id)?.kind else {
+        let backup = self.admin_operations.get(id)?.clone();
+        if !backup.kind.is_backup() {
             return Err(invalid(format!("operation {id} is not a backup")));
-        };
-        self.backups.remove(&token);
-        self.operations_mut().end(id, index, ending);
+        }
+        self.release_backup(&backup, index, ending);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::retain_messages::RetainMessages;
-use crate::admin_operations::{BACKUPS_MAX, Ending, OperationError, OperationKind};
+use crate::admin_operations::{AdminOperation, BACKUPS_MAX, Ending, OperationError, OperationKind};
 use crate::level::Level;
 use crate::operation::{About, Entry, Operation};
 use crate::outcome::{Outcome, Refused};
@@ -75,12 +75,18 @@ impl ControlState {
     pub(crate) fn supersede_backups(&mut self, index: u64) {
         let running = self.admin_operations.running().filter(|operation| operation.kind.is_backup());
         for backup in running.cloned().collect::<Vec<_>>() {
-            // Older clients send no directory. They are not told of the end, so they may still be copying.
-            if let (Some(token), Some(_)) = (backup.kind.token(), &backup.invocation.directory) {
-                self.backups.remove(&token);
-            }
-            self.operations_mut().end(backup.id, index, Ending::Superseded);
+            self.release_backup(&backup, index, Ending::Superseded);
         }
+    }
+
+    /// Ends a backup at the entry `index`, and releases the messages that it retains.
+    pub(crate) fn release_backup(&mut self, backup: &AdminOperation, index: u64, ending: Ending) {
+        // Older clients send no directory. They do not learn that they were superseded, and keep copying.
+        let is_copying = ending == Ending::Superseded && backup.invocation.directory.is_none();
+        if let Some(token) = backup.kind.token().filter(|_| !is_copying) {
+            self.backups.remove(&token);
+        }
+        self.operations_mut().end(backup.id, index, ending);
     }
 
     /// Until when some backup needs messages whose arrival is confirmed, in milliseconds since 1970.

@@ -5,7 +5,7 @@ use shardloom_sharding::ids::Term;
 
 use super::*;
 use crate::ControlCommand;
-use crate::admin_operations::BACKUPS_MAX;
+use crate::admin_operations::{BACKUPS_MAX, EndedOperation};
 use crate::operations::{DeleteState, DeployWorkload, Founding, RaiseLevel, RemoveWorkload, SetPaused};
 
 const NAME: &str = "shop";
@@ -55,6 +55,12 @@ impl Log {
             ControlCommand::DeleteState(DeleteState { name: name() }),
             ControlCommand::SetPaused(SetPaused { name: name(), paused: true }),
             ControlCommand::RetainForBackup(retain(self.index)),
+            AdminStep::Begin {
+                since: self.index,
+                invocation: Invocation { directory: Some("/backup".into()), options: Vec::new() },
+                first: FirstStep::Backup(retain(self.index)),
+            }
+            .into(),
             restore(partial()),
             restore(RestoreChange::Begin { backup: BACKUP }),
             begin(
@@ -121,6 +127,12 @@ fn explore(before: &Log, first_index: u64, depth: usize) -> usize {
             backups.iter().all(|backup| backup.id > replaced && restoring.is_none()),
             "a backup: {context}"
         );
+        for EndedOperation { operation, ending, .. } in operations.ended() {
+            let is_older_client = *ending == Ending::Superseded && operation.invocation.directory.is_none();
+            let retains =
+                operation.kind.token().is_some_and(|token| after.state.backups.contains_key(&token));
+            assert!(is_older_client || !retains, "an ended backup retains messages: {context}");
+        }
         tried += 1;
         if depth > 1 && !is_unchanged {
             tried += explore(&after, first_index, depth - 1);
