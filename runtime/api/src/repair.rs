@@ -50,6 +50,8 @@ pub struct Damage {
     pub down: Vec<Place>,
     /// A description of the data that may be lost.
     pub may_be_lost: String,
+    /// Whether no replica is left, so that a repair recreates the shard without data.
+    pub empty: bool,
 }
 
 /// A surviving replica.

@@ -80,12 +80,26 @@ impl Shards {
         served(&client, &damaged)?;
         global.output().print(&json, || match damaged.len() {
             0 => "every shard has enough replicas: nothing was done".into(),
-            count => format!(
-                "{}\nRecovered {count} shard(s) from the remaining replicas. They are serving again.",
-                table(damaged)
-            ),
+            _ => {
+                let summary = summary(&damaged);
+                format!("{}\n{summary}", table(damaged))
+            }
         })
     }
+}
+
+/// Reports recovered shards separately from those that lost all data.
+fn summary(repaired: &[Damage]) -> String {
+    let empty = repaired.iter().filter(|damage| damage.empty).count();
+    let mut text = String::new();
+    if empty < repaired.len() {
+        let recovered = repaired.len() - empty;
+        text.push_str(&format!("Recovered {recovered} shard(s) from the remaining replicas. "));
+    }
+    if empty > 0 {
+        text.push_str(&format!("Recreated {empty} shard(s) with no data. "));
+    }
+    text + "They are serving again."
 }
 
 /// What to do: nothing is lost where the nodes that are down come back.

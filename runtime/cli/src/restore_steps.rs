@@ -22,6 +22,9 @@ use super::shard_work::tried;
 /// Bytes of rows that are sent at once: below what a node takes as one body.
 const SENT_BYTES: usize = 768 << 10;
 
+/// Paused workloads that are listed by name after a restore, so that a long list does not hide other output.
+const PAUSED_SHOWN_MAX: usize = 10;
+
 /// Gets rows, one after another.
 pub(super) type Take<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
 
@@ -141,12 +144,18 @@ impl Left {
                 )
             })
         });
-        let paused = self.paused.iter().map(|workload| {
+        let paused = self.paused.iter().take(PAUSED_SHOWN_MAX).map(|workload| {
             format!(
                 "\ntimers and message delivery are paused for {workload}; run `shardloom resume {workload}`"
             )
         });
-        secrets.chain(paused).collect()
+        let more = (self.paused.len() > PAUSED_SHOWN_MAX).then(|| {
+            let more = self.paused.len() - PAUSED_SHOWN_MAX;
+            format!(
+                "\n{more} more workload(s) are paused; run `shardloom resume --all` to resume every workload"
+            )
+        });
+        secrets.chain(paused).chain(more).collect()
     }
 }
 

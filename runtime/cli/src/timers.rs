@@ -13,7 +13,7 @@ use super::client::{Client, ClientError, SLOW};
 use super::global::Global;
 use super::question::{self, Reader};
 use super::table::{Align, Table};
-use super::{output, terms};
+use super::{output, progress, terms};
 
 /// List, run or drop a workload's timers.
 ///
@@ -96,11 +96,16 @@ pub struct Pause {
 /// Use this after `shardloom pause` or a restore. Overdue timers and messages run immediately. A repeating
 /// timer runs only once to catch up, even if it missed several runs.
 #[derive(Args)]
-#[command(after_help = "Example:
-  shardloom resume rooms")]
+#[command(after_help = "Examples:
+  shardloom resume rooms
+  shardloom resume --all")]
 pub struct Resume {
     /// Workload name.
-    workload: String,
+    #[arg(required_unless_present = "all")]
+    workload: Option<String>,
+    /// Resume every paused workload.
+    #[arg(long, conflicts_with = "workload")]
+    all: bool,
 }
 
 impl Timers {
@@ -261,9 +266,40 @@ impl Pause {
 
 impl Resume {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let done = global.client()?.ask(&RESUME, &self.workload, &(), &(), SLOW)?;
-        global
-            .output()
-            .print(&done.json, || format!("resumed timers and message delivery for {0}\n", self.workload))
+        let client = global.client()?;
+        let Some(name) = &self.workload else {
+            let resumed = resume_all(&client)?;
+            return global.output().print(&json!({ "resumed": resumed }), || {
+                format!("resumed timers and message delivery for {} workload(s)\n", resumed.len())
+            });
+        };
+        let done = client.ask(&RESUME, name, &(), &(), SLOW)?;
+        global.output().print(&done.json, || format!("resumed timers and message delivery for {name}\n"))
     }
+}
+
+/// Returns the names of the resumed workloads. A workload that cannot be resumed does not block the others.
+fn resume_all(client: &Client) -> anyhow::Result<Vec<String>> {
+    let mut paused = client.read(&workloads::LIST)?.value;
+    paused.retain(|workload| workload.paused);
+    let bar = progress::count("workloads resumed", paused.len() as u64);
+    let (total, mut resumed) = (paused.len(), Vec::new());
+    for workload in paused {
+        match client.ask(&RESUME, &workload.name, &(), &(), SLOW) {
+            Ok(_) => resumed.push(workload.name),
+            Err(ClientError::Refused { problem, .. })
+                if problem.is(Code::Refused) || problem.is(Code::UnknownWorkload) =>
+            {
+                bar.suspend(|| output::say(format!("shardloom: {}: {}", workload.name, problem.detail)));
+            }
+            Err(error) => {
+                let context = format!("resumed {} of {total} workload(s)", resumed.len());
+                return Err(anyhow::Error::from(error).context(context));
+            }
+        }
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    ensure!(resumed.len() == total, "resumed only {} of {total} workload(s)", resumed.len());
+    Ok(resumed)
 }

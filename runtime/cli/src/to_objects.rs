@@ -198,6 +198,12 @@ impl ToObjects {
             let Some(OperationSummary { id, kind, .. }) = holder.map(|holder| &holder.summary) else {
                 return Ok(None);
             };
+            ensure!(
+                !self.check,
+                "{} cannot be checked while operation {id} ({kind}) locks it. Wait for it to finish. If it \
+                 was interrupted, run `shardloom operations resume {id}`",
+                self.name
+            );
             bail!(
                 "{} is locked by operation {id} ({kind}), which was not started with this directory. Wait \
                  for it to finish, or resume it with its own directory. Keep that directory: it may hold \

@@ -29,7 +29,7 @@ use super::in_turn::by_hand;
 use crate::access::AllowedAct;
 use crate::calls::errand::Errand;
 use crate::calls::object_key;
-use crate::calls::router::find_workload::check_not_restoring;
+use crate::calls::router::find_workload::{self, check_not_restoring};
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
@@ -296,17 +296,14 @@ fn checked(workload: &Workload, mend: &Mend) -> Result<RowChanges, Problem> {
 /// # Errors
 /// The workload does not exist, is being restored, or uses shard scope.
 pub fn of_objects(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
-    let view = server.cluster.view();
-    let unknown = || Problem::unknown_workload(&view, name);
-    let workload = view.workloads.get(name).ok_or_else(unknown)?;
-    check_not_restoring(&view, name)?;
+    let workload = find_workload::workload(&server.cluster.view(), name)?;
     if workload.spec.state_scope == StateScope::Shard {
         let words = format!(
             "{name} uses shard scope, so it has no objects. To convert it, see `shardloom to-objects --help`"
         );
         return Err(Problem::new(Code::Refused, words));
     }
-    Ok(workload.clone())
+    Ok(workload)
 }
 
 fn shown(row: &StateRow) -> Row {

@@ -47,6 +47,13 @@ pub struct Damage {
     pub down: Vec<NodeId>,
 }
 
+impl Damage {
+    /// Whether no replica has any of the shard's data.
+    pub fn is_lost(&self) -> bool {
+        self.survivors.is_empty() && self.partly_readable.is_empty()
+    }
+}
+
 /// The shards that are damaged, and who could take an empty one.
 #[derive(Debug)]
 pub struct Survey {
@@ -114,8 +121,8 @@ pub async fn repair(
     nothing_left: NothingLeft,
 ) -> Result<Vec<Damage>, Problem> {
     let Survey { damaged, answering } = survey(server, named).await?;
-    let is_lost = |one: &&Damage| one.survivors.is_empty() && one.partly_readable.is_empty();
-    let lost: Vec<String> = damaged.iter().filter(is_lost).map(|one| one.shard.to_string()).collect();
+    let lost: Vec<String> =
+        damaged.iter().filter(|one| one.is_lost()).map(|one| one.shard.to_string()).collect();
     if nothing_left == NothingLeft::Refuse && !lost.is_empty() {
         let detail = format!(
             "shard(s) {} have no remaining replica, so nothing was changed. To recreate them as empty \

@@ -150,7 +150,8 @@ fn a_shard_of_which_nothing_is_left_begins_anew_only_if_that_is_accepted() {
         ensure!(rows[0]["may_be_lost"].as_str().is_some_and(|text| text.contains("everything")), "{rows}");
         let words = ["repair", "shards", "--unavailable", "--accept-data-loss"];
         refused(cluster, &words, "--accept-empty")?;
-        cluster.cli(&[&words[..], &["--accept-empty"]].concat())?;
+        let said = cluster.cli(&[&words[..], &["--accept-empty"]].concat())?;
+        ensure!(said.contains(&format!("Recreated {} shard(s) with no data", expected.len())), "{said}");
         cluster.wait_until_served(HEAL_MAX)?;
         let survivor = cluster.any()?;
         for key in 0..KEYS {

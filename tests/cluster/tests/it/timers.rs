@@ -96,7 +96,7 @@ fn timers_of_a_restored_cluster_stand_still_until_they_are_to_go_on() {
             let status = String::from_utf8_lossy(&status.stdout).into_owned();
             ensure!(status.contains("shardloom resume w"), "{status}");
             ensure!(said(other, "a", "get", "")? == "0", "it has fired");
-            other.cli(&["resume", "w"])?;
+            ensure!(other.cli(&["resume", "--all"])?.contains("for 1 workload(s)"));
             other.wait("the timer to fire", SOON, |other| {
                 ensure!(said(other, "a", "get", "")? == "1", "it has not");
                 Ok(())

@@ -60,6 +60,7 @@ fn row(view: &View, damage: &Damage) -> api::Damage {
     };
     api::Damage {
         shard: damage.shard.0,
+        empty: damage.is_lost(),
         owner: view.map.owner(damage.shard).map(|owner| owner.to_string()),
         replicas: damage.replicas.iter().map(|replica| replica.node.to_string()).collect(),
         survivors: damage.survivors.iter().map(survivor).collect(),

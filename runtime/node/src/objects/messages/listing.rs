@@ -16,7 +16,7 @@ use shardloom_sharding::ids::NodeId;
 
 use crate::access::AllowedAct;
 use crate::calls::errand::Errand;
-use crate::calls::router::find_workload::check_not_restoring;
+use crate::calls::router::find_workload::{self, check_not_restoring};
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escaped;
 use crate::objects::in_turn;
@@ -48,10 +48,7 @@ impl Row for MessageFound {
 /// The workload does not exist, or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Messages, Problem> {
     let view = server.cluster.view();
-    if !view.workloads.contains_key(name) {
-        return Err(Problem::unknown_workload(&view, name));
-    }
-    check_not_restoring(&view, name)?;
+    find_workload::workload(&view, name)?;
     let limit = query.limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
     let after = query.after_key.map(|key| (key, query.after_number.unwrap_or_default()));
     let ask =

@@ -17,7 +17,7 @@ use shardloom_sharding::ids::NodeId;
 
 use crate::access::AllowedAct;
 use crate::calls::errand::Errand;
-use crate::calls::router::find_workload::check_not_restoring;
+use crate::calls::router::find_workload::{self, check_not_restoring};
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escaped;
@@ -52,10 +52,7 @@ impl paging::Row for TimerFound {
 /// The workload does not exist, or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Timers, Problem> {
     let view = server.cluster.view();
-    if !view.workloads.contains_key(name) {
-        return Err(Problem::unknown_workload(&view, name));
-    }
-    check_not_restoring(&view, name)?;
+    find_workload::workload(&view, name)?;
     let limit = query.limit.unwrap_or(TIMERS_DEFAULT).clamp(1, TIMERS_MAX);
     let after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
     let ask = TimersAsk { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };

@@ -68,7 +68,10 @@ pub async fn own(server: &NodeServer) -> Vec<TimerTrouble> {
         of(&workload, &|trouble| trouble.given_up = count);
     }
     let until = due_until(server.router.time.now().unwrap_or(0));
-    for workload in view.paused.iter().filter(|workload| view.workloads.contains_key(*workload)) {
+    // A locked workload cannot be resumed until its operation ends.
+    let can_resume =
+        |name: &&String| view.workloads.contains_key(*name) && view.operations.check_unlocked(name).is_ok();
+    for workload in view.paused.iter().filter(can_resume) {
         for shard in view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node)) {
             let due = state(shard)
                 .and_then(|state| state.scan(workload, &until.start, Some(&until.end), 1, 0).ok());
