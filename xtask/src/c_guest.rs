@@ -1,4 +1,5 @@
-//! Builds a guest in C: bindings by wit-bindgen, compiled by zig, made a component by wit-component. Runs the tests in C.
+//! Builds C guests: wit-bindgen generates the bindings, zig compiles, and wit-component creates the
+//! component. Also runs the C tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,17 +13,17 @@ use wit_parser::Resolve;
 use crate::debian;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
-/// The world of shard handlers in C.
+/// The WIT world of C shard handlers.
 pub(crate) const SHARD_HANDLER: &str = "shard-handler";
-/// The world of shard functions in C.
+/// The WIT world of C shard functions.
 pub(crate) const SHARD_FUNCTION: &str = "shard-function";
-/// The world of components of wasi:http in C.
+/// The WIT world of C `wasi:http` components.
 pub(crate) const HTTP: &str = "http-proxy-placed";
 
-/// The C compiler, as PyPI ships it.
+/// The PyPI package of the C compiler.
 const ZIG_PACKAGE: &str = "ziglang==0.17.0";
 
-/// Compiles one source file to a component of a world; `work` is for what comes about on the way.
+/// Compiles one source file to a component of `world`. Intermediate files go in `work`.
 pub(crate) fn build(source: &Path, world: &str, flags: &[&str], work: &Path) -> Result<Vec<u8>> {
     fs::create_dir_all(work).with_context(|| work.display().to_string())?;
     let bindings = write_bindings(&repository().join("wit"), world, work)?;
@@ -45,7 +46,7 @@ pub(crate) fn build(source: &Path, world: &str, flags: &[&str], work: &Path) -> 
     ComponentEncoder::default().validate(true).module(&core)?.encode()
 }
 
-/// Runs the tests of the SDK and of its example; `program` is their `shardloom world`.
+/// Runs the tests of the SDK and its example. `program` provides `shardloom world`.
 pub(crate) fn test(program: &Path) -> Result<()> {
     let work = tempfile::tempdir().context("a directory for the bindings")?;
     if !has_sanitizers(work.path())? {
@@ -55,7 +56,7 @@ pub(crate) fn test(program: &Path) -> Result<()> {
     for world in [SHARD_HANDLER, HTTP] {
         write_bindings(&repository().join("wit"), world, work.path())?;
     }
-    // Without a file it runs those of the SDK.
+    // Without a file, the script runs the SDK's tests.
     for file in [None, Some("examples/rate-limiter/limiter_test.c")] {
         let mut tests = Command::new(repository().join("sdk/c/test.sh"));
         tests.current_dir(repository()).args(file);
@@ -64,7 +65,7 @@ pub(crate) fn test(program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether the compiler that `test.sh` takes can link a program with its sanitizers.
+/// Returns whether the compiler that `test.sh` uses can link a program with sanitizers.
 fn has_sanitizers(work: &Path) -> Result<bool> {
     let source = work.join("empty.c");
     fs::write(&source, "int main(void) { return 0; }\n").with_context(|| source.display().to_string())?;
@@ -72,20 +73,20 @@ fn has_sanitizers(work: &Path) -> Result<bool> {
     Ok(succeeds(Command::new("sh").current_dir(work).args(["-c", compile])))
 }
 
-/// Writes header, source and type section of the world; returns what is to be compiled and linked.
+/// Writes the world's header, source and type section. Returns the files to compile and link.
 ///
-/// Where there is the same world with timers, or with both drafts of `wasi:keyvalue`, it is that one, under the same names: unused
-/// imports are dropped.
+/// If the world has a variant with timers or with both drafts of `wasi:keyvalue`, that variant is generated
+/// under the original name. Unused imports are dropped.
 fn write_bindings(wit: &Path, world: &str, work: &Path) -> Result<Vec<PathBuf>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit).with_context(|| wit.display().to_string())?;
-    let mut more = ["timed", "keyvalue"].into_iter().map(|more| format!("{world}-{more}"));
-    let more = more.find(|name| resolve.packages[package].worlds.contains_key(name));
-    let id = resolve.select_world(&[package], Some(more.as_deref().unwrap_or(world)))?;
+    let mut variant = ["timed", "keyvalue"].into_iter().map(|variant| format!("{world}-{variant}"));
+    let variant = variant.find(|name| resolve.packages[package].worlds.contains_key(name));
+    let id = resolve.select_world(&[package], Some(variant.as_deref().unwrap_or(world)))?;
     let mut files = Files::default();
-    let names =
+    let options =
         wit_bindgen_c::Opts { rename_world: Some(world.to_owned()), ..wit_bindgen_c::Opts::default() };
-    names.build().generate(&mut resolve, id, &mut files)?;
+    options.build().generate(&mut resolve, id, &mut files)?;
     let mut linked = Vec::new();
     for (name, bytes) in files.iter() {
         let path = work.join(name);
@@ -97,24 +98,25 @@ fn write_bindings(wit: &Path, world: &str, work: &Path) -> Result<Vec<PathBuf>> 
     Ok(linked)
 }
 
-/// zig, run through Python.
+/// The zig compiler, run through Python.
 struct Zig {
     python: PathBuf,
-    /// Where the package is, if it is not installed for all of Python.
+    /// The package directory, if zig is not installed system-wide.
     package: Option<PathBuf>,
 }
 
 impl Zig {
-    /// Finds zig, or fetches it into a directory of our own.
+    /// Finds zig, or installs it into the tools directory.
     fn find() -> Result<Zig> {
         let python = PathBuf::from("python3");
         let package = tools()?.join("zig");
-        let places = [Zig { python: python.clone(), package: None }, Zig { python, package: Some(package) }];
-        if let Some(zig) = places.iter().position(Zig::works) {
-            let [shared, own] = places;
+        let candidates =
+            [Zig { python: python.clone(), package: None }, Zig { python, package: Some(package) }];
+        if let Some(zig) = candidates.iter().position(Zig::works) {
+            let [shared, own] = candidates;
             return Ok(if zig == 0 { shared } else { own });
         }
-        let [_, own] = places;
+        let [_, own] = candidates;
         own.fetch()?;
         if own.works() { Ok(own) } else { bail!("{ZIG_PACKAGE} was fetched, but does not run") }
     }

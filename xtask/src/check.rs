@@ -1,4 +1,5 @@
-//! `cargo xtask check`: formatting, lints, documentation, licences, tidiness. It changes no tracked file.
+//! `cargo xtask check`: checks formatting, lints, documentation, licences and repository conventions. Changes
+//! no tracked file.
 
 use std::path::PathBuf;
 
@@ -9,11 +10,12 @@ use shardloom_harness::artefacts;
 use crate::test::{SDK_MANIFESTS, SDK_TARGET};
 use crate::{lint, step};
 
-/// The cargo-deny that is installed where there is none; pinned, so that a new one cannot break old commits.
+/// The cargo-deny version to build if none is installed. It is pinned, so that a new release cannot break old
+/// commits.
 const CARGO_DENY: &str = "0.20.2";
 
-/// The one that conda-forge has built, which takes seconds where there is micromamba.
-const CARGO_DENY_READY: &str = "0.19.0";
+/// The prebuilt version on conda-forge, which micromamba installs in seconds.
+const CARGO_DENY_PREBUILT: &str = "0.19.0";
 
 /// Check formatting, lints, documentation, dependencies and tidiness.
 #[derive(Args)]
@@ -35,16 +37,16 @@ impl Check {
         if self.scripts {
             return Ok(());
         }
-        components()?;
+        install_components()?;
         step::cargo(["fmt", "--all", "--check"]).run()?;
-        let apart = [
+        let standalone = [
             "guests/Cargo.toml",
             "tests/fuzz/driver/Cargo.toml",
             "examples/inventory/Cargo.toml",
             "examples/url-shortener/Cargo.toml",
             "sdk/rust/conformance-http/Cargo.toml",
         ];
-        for manifest in apart.iter().chain(&SDK_MANIFESTS) {
+        for manifest in standalone.iter().chain(&SDK_MANIFESTS) {
             step::cargo(["fmt", "--all", "--check", "--manifest-path", manifest]).run()?;
         }
         step::cargo(["test", "--locked", "--package", "shardloom-tidy"]).run()?;
@@ -57,13 +59,13 @@ impl Check {
         step::cargo(["doc", "--workspace", "--no-deps", "--locked"])
             .env("RUSTDOCFLAGS", "-D warnings")
             .run()?;
-        // Advisories are left out: a commit's check must give the same answer tomorrow.
+        // Advisories are excluded, because checking a commit must give the same result tomorrow.
         deny(&["bans", "licenses", "sources"])
     }
 }
 
-/// rustfmt and clippy come with rustup's default profile; with the minimal one they are added.
-fn components() -> Result<()> {
+/// Installs rustfmt and clippy if needed. They are in rustup's default profile, but not in the minimal one.
+fn install_components() -> Result<()> {
     for (probe, component) in [("fmt", "rustfmt"), ("clippy", "clippy")] {
         if !step::cargo([probe, "--version"]).succeeds() {
             step::program("rustup", ["component", "add", component]).run()?;
@@ -78,25 +80,25 @@ fn deny(checks: &[&str]) -> Result<()> {
 
 fn cargo_deny() -> Result<PathBuf> {
     let root = artefacts::workspace().join("target").join("tools");
-    let [own, ready] = [root.clone(), root.join("cargo-deny")].map(|root| root.join("bin/cargo-deny"));
-    for candidate in [PathBuf::from("cargo-deny"), ready.clone(), own.clone()] {
+    let [built, prebuilt] = [root.clone(), root.join("cargo-deny")].map(|root| root.join("bin/cargo-deny"));
+    for candidate in [PathBuf::from("cargo-deny"), prebuilt.clone(), built.clone()] {
         if step::program(&candidate, ["--version"]).succeeds() {
             return Ok(candidate);
         }
     }
-    let (place, wanted) =
-        (root.join("cargo-deny").display().to_string(), format!("cargo-deny={CARGO_DENY_READY}"));
-    let fetch = ["create", "--yes", "--quiet", "--prefix", &place, "--channel", "conda-forge", &wanted];
+    let (prefix, wanted) =
+        (root.join("cargo-deny").display().to_string(), format!("cargo-deny={CARGO_DENY_PREBUILT}"));
+    let fetch = ["create", "--yes", "--quiet", "--prefix", &prefix, "--channel", "conda-forge", &wanted];
     if step::program("micromamba", ["--version"]).succeeds()
         && step::program("micromamba", fetch).run().is_ok()
     {
-        return Ok(ready);
+        return Ok(prebuilt);
     }
     eprintln!("cargo-deny is not installed: it is built once, into target/tools (about two minutes)");
     let root = root.display().to_string();
-    // It runs for seconds: optimising it would take longer than all that it does here.
+    // cargo-deny runs for only seconds, so an optimised build would cost more time than it saves.
     step::cargo(["install", "cargo-deny", "--debug", "--locked", "--version", CARGO_DENY, "--root", &root])
         .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .run()?;
-    Ok(own)
+    Ok(built)
 }

@@ -1,4 +1,4 @@
-//! Packages of Debian that builds and tests need.
+//! Installs the Debian packages that builds and tests need.
 
 use std::process::{Command, Stdio};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::wasm_target::{run, succeeds};
 
-/// Installs a package, as root.
+/// Installs a package. Requires root.
 pub(crate) fn install(package: &str) -> Result<()> {
     let mut install = Command::new("apt-get");
     install.env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null()).stdout(Stdio::null());

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use crate::foreign_guest::FOREIGN_GUESTS;
-use crate::made::Made;
+use crate::guest_build::BuildStatus;
 use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
-/// The guests in Rust: the members of the workspace in `guests/`.
+/// The Rust guests, which are the members of the `guests/` workspace.
 const RUST_GUESTS: [&str; 27] = [
     "bank",
     "by-busy-time",
@@ -41,15 +41,16 @@ const RUST_GUESTS: [&str; 27] = [
     "word-count",
 ];
 
-/// Components in Rust that are a workspace of their own each, as their readers would have them: the directory, and the component's name.
-const APART: [(&str, &str); 4] = [
+/// Rust components that each have their own workspace, as a user's project would: the directory and the
+/// component name.
+const STANDALONE_GUESTS: [(&str, &str); 4] = [
     ("examples/inventory", "inventory"),
     ("examples/url-shortener", "url-shortener"),
     ("sdk/rust/conformance", "conformance-rust"),
     ("sdk/rust/conformance-http", "conformance-http-rust"),
 ];
 
-/// The guests in C: a directory with one source file of that name, its world, and what zig is told beyond the usual.
+/// The C guests: a directory with one source file of the same name, its WIT world, and additional zig flags.
 const C_GUESTS: [(&str, &str, &[&str]); 4] = [
     ("by-geohash", c_guest::SHARD_FUNCTION, &[]),
     ("eager", c_guest::SHARD_HANDLER, &[]),
@@ -57,13 +58,13 @@ const C_GUESTS: [(&str, &str, &[&str]); 4] = [
     ("faulty-table", c_guest::SHARD_HANDLER, &["-mcpu=generic+reference_types"]),
 ];
 
-/// The examples in C: the directory of `examples/`, and its source file.
+/// The C examples: a directory in `examples/` and its source file.
 const C_EXAMPLES: [(&str, &str); 1] = [("rate-limiter", "limiter.c")];
 
-/// The examples in Python: the directory of `examples/`, and its module.
+/// The Python examples: a directory in `examples/` and its module.
 const PYTHON_EXAMPLES: [(&str, &str); 1] = [("leaderboard", "leaderboard.py")];
 
-/// The examples in JavaScript: the directory of `examples/`, and its module.
+/// The JavaScript examples: a directory in `examples/` and its module.
 const JAVASCRIPT_EXAMPLES: [(&str, &str); 3] =
     [("board", "board.ts"), ("booking", "booking.ts"), ("session-store", "sessions.js")];
 
@@ -80,17 +81,17 @@ impl Guests {
     }
 }
 
-/// Builds all guests; what is up to date is left alone. Returns the components.
+/// Builds all guests that are out of date. Returns the paths of all components.
 pub(crate) fn build_all(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     check_list()?;
-    // Most steps of both use a single core.
+    // Run both in parallel, because most of their steps use a single core.
     let (rust, others) = parallel::join(|| build_rust_and_foreign(toolchain), build_other_languages)?;
     Ok([rust, others].concat())
 }
 
 fn build_rust_and_foreign(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     let mut built = build_rust(toolchain)?;
-    let (_, components, build) = places()?;
+    let (_, components, build) = directories()?;
     for guest in &FOREIGN_GUESTS {
         let name = guest.name;
         let component = guest.build(toolchain, &build.join("foreign").join(name));
@@ -101,7 +102,7 @@ fn build_rust_and_foreign(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
 
 fn build_other_languages() -> Result<Vec<PathBuf>> {
     let mut built = Vec::new();
-    let (sources, components, build) = places()?;
+    let (sources, components, build) = directories()?;
     for (name, world, flags) in C_GUESTS {
         let source = sources.join(name).join(format!("{name}.c"));
         let component = c_guest::build(&source, world, flags, &build.join("c").join(name))
@@ -119,31 +120,35 @@ fn build_other_languages() -> Result<Vec<PathBuf>> {
     for (name, module) in PYTHON_EXAMPLES {
         let module = repository().join("examples").join(name).join(module);
         let out = components.join(format!("{name}.wasm"));
-        built.extend(made(name, out, |out| python_guest::build(&module, out))?);
+        built.extend(build_example(name, out, |out| python_guest::build(&module, out))?);
     }
     for (name, module) in JAVASCRIPT_EXAMPLES {
         let module = repository().join("examples").join(name).join(module);
         let out = components.join(format!("{name}.wasm"));
-        built.extend(made(name, out, |out| javascript_guest::build(&module, out))?);
+        built.extend(build_example(name, out, |out| javascript_guest::build(&module, out))?);
     }
     Ok(built)
 }
 
-/// An example's component, where this machine has the tools of its language; what is left out is said.
-fn made(name: &str, out: PathBuf, build: impl FnOnce(&Path) -> Result<Made>) -> Result<Option<PathBuf>> {
+/// Builds an example. If its language's tools are missing, prints a notice and returns `None`.
+fn build_example(
+    name: &str,
+    out: PathBuf,
+    build: impl FnOnce(&Path) -> Result<BuildStatus>,
+) -> Result<Option<PathBuf>> {
     match build(&out).with_context(|| format!("building examples/{name}"))? {
-        Made::Component => Ok(Some(out)),
-        Made::Missing(what) => {
+        BuildStatus::Component => Ok(Some(out)),
+        BuildStatus::Missing(what) => {
             eprintln!("examples/{name} is left out: {what}");
             Ok(None)
         }
     }
 }
 
-/// Builds the guests in Rust alone, for which no C compiler has to be fetched. Returns the components.
+/// Builds only the Rust guests, which need no C compiler. Returns the paths of the components.
 pub(crate) fn build_rust(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     let mut built = build_workspace(toolchain, &repository().join("guests"), &RUST_GUESTS)?;
-    for (directory, name) in APART {
+    for (directory, name) in STANDALONE_GUESTS {
         built.extend(build_workspace(toolchain, &repository().join(directory), &[name])?);
     }
     Ok(built)
@@ -151,7 +156,7 @@ pub(crate) fn build_rust(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
 
 /// Builds the Cargo workspace in `sources`, and installs the components with these names.
 pub(crate) fn build_workspace(toolchain: &Toolchain, sources: &Path, names: &[&str]) -> Result<Vec<PathBuf>> {
-    let (_, components, build) = places()?;
+    let (_, components, build) = directories()?;
     let mut cargo = toolchain.cargo();
     cargo.current_dir(sources).args(["build", "--release", "--locked", "--target", TARGET, "--target-dir"]);
     run(cargo.arg(&build)).with_context(|| format!("building {}", sources.display()))?;
@@ -164,8 +169,8 @@ pub(crate) fn build_workspace(toolchain: &Toolchain, sources: &Path, names: &[&s
     Ok(built)
 }
 
-/// Where the sources are, where the components go, and where is room to build.
-fn places() -> Result<(PathBuf, PathBuf, PathBuf)> {
+/// Returns the source, output and build directories.
+fn directories() -> Result<(PathBuf, PathBuf, PathBuf)> {
     let sources = repository().join("guests");
     let components = repository().join("target/guests");
     let build = repository().join("target/guests-build");
@@ -173,7 +178,7 @@ fn places() -> Result<(PathBuf, PathBuf, PathBuf)> {
     Ok((sources, components, build))
 }
 
-/// A guest that is in the directory and not in the lists would never be built, nor tested.
+/// Fails if a guest directory is not listed, because it would never be built or tested.
 fn check_list() -> Result<()> {
     let directory = repository().join("guests");
     for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
@@ -188,10 +193,10 @@ fn check_list() -> Result<()> {
     Ok(())
 }
 
-/// Puts a component in its place, whole, unless the same bytes are there.
+/// Writes a component atomically, unless the file already has the same contents.
 fn install(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf> {
     let path = directory.join(format!("{name}.wasm"));
-    if fs::read(&path).is_ok_and(|there| there == bytes) {
+    if fs::read(&path).is_ok_and(|existing| existing == bytes) {
         return Ok(path);
     }
     let part = directory.join(format!("{name}.part"));

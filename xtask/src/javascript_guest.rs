@@ -1,4 +1,5 @@
-//! Builds a guest in JavaScript or TypeScript: the SDK's own script has componentize-qjs put it into QuickJS.
+//! Builds JavaScript and TypeScript guests with the SDK's script, which uses componentize-qjs to embed them
+//! in QuickJS.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,47 +7,47 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::made::{self, Made};
+use crate::guest_build::{self, BuildStatus};
 use crate::wasm_target::{repository, run, succeeds};
 
-/// What of the SDK a component is made of.
+/// The parts of the SDK that a component depends on.
 const SDK: [&str; 4] = ["src", "bin", "wit", "package-lock.json"];
 
-/// What a build leaves beside a module, or fetches.
-const MADE: [&str; 2] = ["target", "node_modules"];
+/// Directories of build outputs and downloads next to a module.
+const GENERATED: [&str; 2] = ["target", "node_modules"];
 
-/// The module, and all that it may import from its directory.
-fn beside(module: &Path) -> Result<Vec<PathBuf>> {
+/// Returns the module and everything that it may import from its directory.
+fn module_sources(module: &Path) -> Result<Vec<PathBuf>> {
     let directory = module.parent().context("the module is in no directory")?;
     let entries = fs::read_dir(directory)?.collect::<std::io::Result<Vec<_>>>()?;
-    let is_source = |entry: &fs::DirEntry| !MADE.iter().any(|made| entry.file_name() == *made);
+    let is_source = |entry: &fs::DirEntry| !GENERATED.iter().any(|name| entry.file_name() == *name);
     Ok(entries.iter().filter(|entry| is_source(entry)).map(fs::DirEntry::path).collect())
 }
 
-/// Makes a component of a module, unless it is newer than all that it is made of.
-pub(crate) fn build(module: &Path, out: &Path) -> Result<Made> {
+/// Builds a component from a module, unless it is newer than all its sources.
+pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
     if !succeeds(Command::new("npm").arg("--version")) {
-        return Ok(Made::Missing("npm is not here: install Node.js 20.10 or later, with npm".into()));
+        return Ok(BuildStatus::Missing("npm is not here: install Node.js 20.10 or later, with npm".into()));
     }
     let sdk = repository().join("sdk/javascript");
     let mut sources = vec![repository().join("wit")];
-    sources.extend(beside(module)?);
+    sources.extend(module_sources(module)?);
     sources.extend(SDK.map(|part| sdk.join(part)));
-    if made::is_newer(out, &sources) {
-        return Ok(Made::Component);
+    if guest_build::is_newer(out, &sources) {
+        return Ok(BuildStatus::Component);
     }
     install_packages(&sdk)?;
     let mut script = Command::new("node");
     script.arg(sdk.join("bin/componentize.js")).arg(module).arg("--out").arg(out);
     run(script.stdin(Stdio::null()).stdout(Stdio::null()))?;
-    Ok(Made::Component)
+    Ok(BuildStatus::Component)
 }
 
 /// Runs `npm ci` in a package, unless its `node_modules` is newer than its lock file.
 pub(crate) fn install_packages(package: &Path) -> Result<()> {
     // npm writes this file last.
     let installed = package.join("node_modules/.package-lock.json");
-    if made::is_newer(&installed, &[package.join("package-lock.json")]) {
+    if guest_build::is_newer(&installed, &[package.join("package-lock.json")]) {
         return Ok(());
     }
     eprintln!("fetching the npm packages of {}", package.display());

@@ -1,30 +1,30 @@
-//! `cargo xtask`: set-up, demo, tests, checks and measurements. Each command does all its own set-up.
+//! `cargo xtask`: the demo, tests, checks and benchmarks. Each command sets up everything that it needs.
 
 mod bench;
 mod c_guest;
 mod check;
 mod conformance;
+mod dashboard;
 mod debian;
 mod demo;
 mod faults;
 mod foreign_guest;
 mod fuzz;
 mod go_guest;
+mod guest_build;
 mod guests;
 mod javascript_guest;
 mod lint;
-mod made;
 mod package;
 mod package_checks;
-mod page;
 mod parallel;
-mod programs;
 mod python_guest;
 mod record;
-mod second_try;
+mod retry;
 mod simulate;
 mod step;
 mod test;
+mod test_binaries;
 mod wasm_target;
 
 use std::process::ExitCode;
@@ -36,11 +36,11 @@ use clap::{Parser, Subcommand};
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Xtask {
     #[command(subcommand)]
-    command: Command,
+    command: XtaskCommand,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum XtaskCommand {
     Demo(demo::Demo),
     Test(test::Test),
     Check(check::Check),
@@ -55,20 +55,20 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let done = match Xtask::parse().command {
-        Command::Demo(demo) => demo.run(),
-        Command::Test(test) => test.run(),
-        Command::Check(check) => check.run(),
-        Command::Guests(guests) => guests.run(),
-        Command::Conformance(conformance) => conformance.run(),
-        Command::Simulate(simulate) => simulate.run(),
-        Command::Bench(bench) => bench.run(),
-        Command::Faults(faults) => faults.run(),
-        Command::Fuzz(fuzz) => fuzz.run(),
-        Command::Record(record) => record.run(),
-        Command::Package(package) => package.run(),
+    let result = match Xtask::parse().command {
+        XtaskCommand::Demo(demo) => demo.run(),
+        XtaskCommand::Test(test) => test.run(),
+        XtaskCommand::Check(check) => check.run(),
+        XtaskCommand::Guests(guests) => guests.run(),
+        XtaskCommand::Conformance(conformance) => conformance.run(),
+        XtaskCommand::Simulate(simulate) => simulate.run(),
+        XtaskCommand::Bench(bench) => bench.run(),
+        XtaskCommand::Faults(faults) => faults.run(),
+        XtaskCommand::Fuzz(fuzz) => fuzz.run(),
+        XtaskCommand::Record(record) => record.run(),
+        XtaskCommand::Package(package) => package.run(),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("xtask: {error:#}");

@@ -4,7 +4,7 @@ use std::{panic, thread};
 
 use anyhow::Result;
 
-/// Runs both jobs to their end. If both fail, the error names both causes.
+/// Runs both jobs to completion. If both fail, the error names both causes.
 pub(crate) fn join<A: Send, B>(
     first: impl FnOnce() -> Result<A> + Send,
     second: impl FnOnce() -> Result<B>,

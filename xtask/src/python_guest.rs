@@ -1,4 +1,4 @@
-//! Builds a guest in Python: the SDK's own script has componentize-py put it into CPython.
+//! Builds Python guests with the SDK's script, which uses componentize-py to embed them in CPython.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -6,24 +6,24 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::made::{self, Made};
+use crate::guest_build::{self, BuildStatus};
 use crate::wasm_target::{repository, run, succeeds, tools};
 
-/// The compiler of Python components, as PyPI ships it.
+/// The PyPI package of the Python component compiler.
 const COMPONENTIZE_PY: &str = "componentize-py==0.25.1";
 
-/// What the SDK's tests serve and import.
+/// The packages that the SDK's tests serve and import.
 const PACKAGES: [&str; 3] = ["django==5.2.20", "flask==3.1.3", "tzdata==2025.2"];
 
-/// Makes a component of a module, unless it is newer than all that it is made of.
-pub(crate) fn build(module: &Path, out: &Path) -> Result<Made> {
+/// Builds a component from a module, unless it is newer than all its sources.
+pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
     if !has_pip() {
-        return Ok(Made::Missing("pip is not here: install Python 3.10 or later, with pip".into()));
+        return Ok(BuildStatus::Missing("pip is not here: install Python 3.10 or later, with pip".into()));
     }
     let sdk = repository().join("sdk/python");
     let sources = [module.to_owned(), sdk.clone(), repository().join("wit")];
-    if made::is_newer(out, &sources) {
-        return Ok(Made::Component);
+    if guest_build::is_newer(out, &sources) {
+        return Ok(BuildStatus::Component);
     }
     let compiler = compiler()?;
     let mut script = Command::new("python3");
@@ -31,10 +31,11 @@ pub(crate) fn build(module: &Path, out: &Path) -> Result<Made> {
     script.env("PYTHONPATH", &compiler).env("PATH", path_with(vec![compiler.join("bin")])?);
     script.env("PYTHONDONTWRITEBYTECODE", "1").stdin(Stdio::null()).stdout(Stdio::null());
     run(&mut script)?;
-    Ok(Made::Component)
+    Ok(BuildStatus::Component)
 }
 
-/// Runs the tests of the SDK, with these packages and the compiler where there is pip. They find the program on the path.
+/// Runs the SDK's tests, with the test packages and the compiler if pip is available. The tests find
+/// `program` on `PATH`.
 pub(crate) fn test(program: &Path) -> Result<()> {
     let mut programs: Vec<PathBuf> = program.parent().map(Path::to_path_buf).into_iter().collect();
     let mut tests = Command::new("python3");
@@ -57,7 +58,7 @@ fn has_pip() -> bool {
     succeeds(Command::new("python3").args(["-m", "pip", "--version"]))
 }
 
-/// Fetches the compiler, where it is missing; says where it is.
+/// Installs the compiler if it is missing, and returns its directory.
 fn compiler() -> Result<PathBuf> {
     let compiler = tools()?.join("componentize-py");
     if !compiler.join("bin/componentize-py").exists() {
@@ -66,16 +67,16 @@ fn compiler() -> Result<PathBuf> {
     Ok(compiler)
 }
 
-/// Installs packages with pip into a directory of their own.
-pub(crate) fn install(packages: &[&str], place: &Path) -> Result<()> {
+/// Installs packages with pip into `directory`.
+pub(crate) fn install(packages: &[&str], directory: &Path) -> Result<()> {
     eprintln!("fetching {}", packages.join(" and "));
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
-    pip.args(["--root-user-action=ignore", "--target"]).arg(place).args(packages);
+    pip.args(["--root-user-action=ignore", "--target"]).arg(directory).args(packages);
     run(pip.stdin(Stdio::null()))
 }
 
-/// The search path with these directories before all others.
+/// Returns `PATH` with these directories prepended.
 fn path_with(directories: Vec<PathBuf>) -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let all = directories.into_iter().chain(std::env::split_paths(&path));

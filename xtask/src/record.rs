@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use clap::Args;
 use shardloom_compatibility::{
-    FEATURES, UNDER_WAY, record, record_components, record_features, record_under_way, recordings,
+    FEATURES, PENDING_WORK, record, record_components, record_features, record_pending_work, recordings,
 };
 
 /// Record a released build. SHARDLOOM_BIN names its binary, and SHARDLOOM_GUESTS its components.
@@ -24,7 +24,7 @@ impl Record {
             self.commit
         );
         let into = recordings().join(&self.commit);
-        record_under_way(&into.join(UNDER_WAY))?;
+        record_pending_work(&into.join(PENDING_WORK))?;
         if !self.under_way {
             record(&into)?;
             record_features(&into.join(FEATURES))?;

@@ -1,4 +1,4 @@
-//! One program run as a step: announced, timed, and an error if it fails.
+//! Runs a command as a build step, which is logged, timed and checked for success.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -10,67 +10,61 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail};
 use shardloom_harness::artefacts;
 
-/// A program to run in the root of the repository.
-pub(crate) struct Step {
+/// A command to run in the repository root.
+pub(crate) struct CommandStep {
     command: Command,
-    shown: String,
+    label: String,
 }
 
-/// Cargo, the one that runs this program.
-pub(crate) fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Step {
+/// Returns a step for the cargo that runs this program.
+pub(crate) fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> CommandStep {
     let mut command = artefacts::cargo();
     command.args(arguments);
-    Step::new(command, "cargo")
+    CommandStep::new(command, "cargo")
 }
 
-/// Any program.
+/// Returns a step for any program.
 pub(crate) fn program<S: AsRef<OsStr>>(
     name: impl AsRef<OsStr>,
     arguments: impl IntoIterator<Item = S>,
-) -> Step {
+) -> CommandStep {
     let mut command = Command::new(&name);
     command.args(arguments).current_dir(artefacts::workspace());
-    Step::new(command, &name.as_ref().to_string_lossy())
+    CommandStep::new(command, &name.as_ref().to_string_lossy())
 }
 
-impl Step {
+impl CommandStep {
     fn new(mut command: Command, name: &str) -> Self {
         command.stdin(Stdio::null());
-        let words = command.get_args().map(|word| word.to_string_lossy().into_owned());
-        let shown = std::iter::once(name.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
-        Self { command, shown }
+        let args = command.get_args().map(|arg| arg.to_string_lossy().into_owned());
+        let label = std::iter::once(name.to_owned()).chain(args).collect::<Vec<_>>().join(" ");
+        Self { command, label }
     }
 
-    /// Sets a variable for the program.
+    /// Sets an environment variable.
     pub(crate) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.command.env(name, value);
         self
     }
 
-    /// Has the program run in another directory than the repository's root.
+    /// Sets the working directory, which defaults to the repository root.
     pub(crate) fn directory(mut self, directory: &Path) -> Self {
         self.command.current_dir(directory);
         self
     }
 
-    /// Runs it with its output shown.
-    ///
-    /// # Errors
-    /// If it cannot be started, or ends with another code than 0.
+    /// Runs the command and shows its output. Fails if it cannot start or exits with a non-zero code.
     pub(crate) fn run(self) -> Result<()> {
-        eprintln!("==> {}", self.shown);
-        self.start()?.end()
+        eprintln!("==> {}", self.label);
+        self.start()?.wait()
     }
 
-    /// Runs it with its output shown, and has each line of standard output read.
-    ///
-    /// # Errors
-    /// As [`Step::run`].
+    /// Like [`Self::run`], but also passes each line of standard output to `read`.
     pub(crate) fn run_and_read(mut self, mut read: impl FnMut(&str)) -> Result<()> {
-        eprintln!("==> {}", self.shown);
+        eprintln!("==> {}", self.label);
         self.command.stdout(Stdio::piped());
         let mut running = self.start()?;
-        let mut failures = Failures::default();
+        let mut failures = FailureExcerpt::default();
         for line in
             running.child.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n'))
         {
@@ -80,29 +74,23 @@ impl Step {
             failures.read(&line);
             read(&line);
         }
-        running.end().map_err(|error| failures.append_to(error))
+        running.wait().map_err(|error| failures.append_to(error))
     }
 
-    /// Runs it, and returns what it writes to standard output.
-    ///
-    /// # Errors
-    /// As [`Step::run`].
+    /// Runs the command and returns its standard output.
     pub(crate) fn output(self) -> Result<String> {
         let mut output = tempfile::tempfile()?;
-        eprintln!("==> {}", self.shown);
+        eprintln!("==> {}", self.label);
         let mut step = self;
         step.command.stdout(output.try_clone()?);
-        step.start()?.end()?;
+        step.start()?.wait()?;
         output.rewind()?;
         Ok(io::read_to_string(output)?)
     }
 
-    /// Starts it beside others; its output is shown once it is waited for.
-    ///
-    /// # Errors
-    /// If it cannot be started.
-    pub(crate) fn begin(mut self) -> Result<Running> {
-        eprintln!("==> {} (beside the next ones)", self.shown);
+    /// Starts the command in the background. Its output is shown when it is waited for.
+    pub(crate) fn start_in_background(mut self) -> Result<RunningStep> {
+        eprintln!("==> {} (beside the next ones)", self.label);
         let output = tempfile::tempfile()?;
         self.command.stdout(output.try_clone()?).stderr(output.try_clone()?);
         let mut running = self.start()?;
@@ -110,12 +98,12 @@ impl Step {
         Ok(running)
     }
 
-    fn start(mut self) -> Result<Running> {
-        let child = self.command.spawn().with_context(|| self.shown.clone())?;
-        Ok(Running { child, shown: self.shown, begun: Instant::now(), output: None })
+    fn start(mut self) -> Result<RunningStep> {
+        let child = self.command.spawn().with_context(|| self.label.clone())?;
+        Ok(RunningStep { child, label: self.label, started: Instant::now(), output: None })
     }
 
-    /// Whether it can be run and ends with 0; its output is not shown.
+    /// Runs the command silently, and returns whether it exited with code 0.
     pub(crate) fn succeeds(mut self) -> bool {
         let status = self.command.stdout(Stdio::null()).stderr(Stdio::null()).status();
         status.is_ok_and(|status| status.success())
@@ -125,9 +113,9 @@ impl Step {
 /// The first lines of a test binary's `failures:` section. They are repeated with the error, because the
 /// final lines are often the only part of a CI log that is read.
 #[derive(Default)]
-struct Failures(Vec<String>);
+struct FailureExcerpt(Vec<String>);
 
-impl Failures {
+impl FailureExcerpt {
     const LINES_MAX: usize = 30;
 
     fn read(&mut self, line: &str) {
@@ -142,53 +130,47 @@ impl Failures {
     }
 }
 
-/// A step that runs. It is ended with whoever lets go of it.
-pub(crate) struct Running {
+/// A running step. Its process is killed on drop.
+pub(crate) struct RunningStep {
     child: Child,
-    shown: String,
-    begun: Instant,
-    /// What it has said, if that is still to be shown.
+    label: String,
+    started: Instant,
+    /// The captured output, if it has yet to be shown.
     output: Option<File>,
 }
 
-impl Running {
-    /// Waits for its end.
-    ///
-    /// # Errors
-    /// If it ends with another code than 0.
-    pub(crate) fn end(mut self) -> Result<()> {
+impl RunningStep {
+    /// Waits for the process to exit. Fails on a non-zero exit code.
+    pub(crate) fn wait(mut self) -> Result<()> {
         let status = self.child.wait()?;
         if let Some(mut output) = self.output.take() {
-            eprintln!("==> {}", self.shown);
+            eprintln!("==> {}", self.label);
             output.rewind()?;
             io::copy(&mut output, &mut io::stderr())?;
         }
         if !status.success() {
-            bail!("`{}` failed: {status}", self.shown);
+            bail!("`{}` failed: {status}", self.label);
         }
-        eprintln!("    done in {:.1} s", self.begun.elapsed().as_secs_f32());
+        eprintln!("    done in {:.1} s", self.started.elapsed().as_secs_f32());
         Ok(())
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningStep {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            // Nothing is left to do about a process that cannot be ended.
+            // Nothing more can be done if the process cannot be killed.
             let _ = self.child.kill();
             let _ = self.child.wait();
         }
     }
 }
 
-/// Builds the binary `shardloom` in the same profile as this program (or for release), and returns it.
-///
-/// # Errors
-/// If it does not build.
+/// Builds the `shardloom` binary in the same profile as this program, or for release, and returns its path.
 pub(crate) fn build_binary(release: bool) -> Result<PathBuf> {
     let profile = artefacts::profile_directory()?;
     let target = profile.parent().context("this program is in no target directory")?;
-    // With the features of the whole workspace: what the tests were built with need not be built again.
+    // Use the features of the whole workspace, so that the dependencies built for the tests are reused.
     let mut arguments: Vec<&OsStr> =
         ["build", "--locked", "--workspace", "--bin", "shardloom", "--target-dir"].map(OsStr::new).into();
     arguments.push(target.as_os_str());

@@ -9,31 +9,33 @@ use anyhow::{Error, Result, bail};
 use clap::Args;
 use shardloom_harness::artefacts;
 
-use crate::programs::{self, Program};
+use crate::test_binaries::{self, TestBinary};
 use crate::{
-    c_guest, conformance, debian, go_guest, guests, package_checks, page, parallel, python_guest, second_try,
+    c_guest, conformance, dashboard, debian, go_guest, guests, package_checks, parallel, python_guest, retry,
     step, wasm_target,
 };
 
-/// The guest SDK and what it is checked with: no part of the workspace, since whoever writes a guest copies them.
+/// The guest SDK and its conformance guest. They are outside the workspace, because guest authors copy them.
 pub(crate) const SDK_MANIFESTS: [&str; 2] = ["sdk/rust/Cargo.toml", "sdk/rust/conformance/Cargo.toml"];
 
-/// Where they are built: in `target`, so that what they depend on is kept with everything else.
+/// Their target directory. It is inside `target`, so that their dependencies are cached with everything else.
 pub(crate) const SDK_TARGET: &str = "target/sdk";
 
-/// Tests over processes at once beyond one for each processor: half of the time they wait for leases and elections.
-const PROCESS_TESTS_MORE: usize = 2;
+/// The number of concurrent process tests in addition to one per CPU. They spend half their time waiting for
+/// leases and elections.
+const EXTRA_PROCESS_TESTS: usize = 2;
 
-/// Tests at once for each processor, of all other programs: they wait for more than half of the time.
-const WAITING_TESTS: usize = 2;
+/// The number of concurrent tests per CPU for all other binaries, which spend more than half their time
+/// waiting.
+const TESTS_PER_CPU: usize = 2;
 
-/// The program that computes: it has the time that others leave.
-const COMPUTES: (&str, &str) = ("tests/simulation", "it");
+/// The CPU-bound test binary, which runs at low priority.
+const CPU_BOUND: (&str, &str) = ("tests/simulation", "it");
 
-/// The program that waits most, for leases and elections: it runs beside others.
-const WAITS: (&str, &str) = ("runtime/cluster", "it");
+/// The binary that waits the most, for leases and elections. It runs in the background.
+const MOSTLY_IDLE: (&str, &str) = ("runtime/cluster", "it");
 
-/// The program whose tests start processes.
+/// The binary whose tests start processes.
 const PROCESSES: (&str, &str) = ("tests/cluster", "processes");
 
 /// Process tests that observe how a node reacts to an idle machine, and so cannot run beside others.
@@ -58,56 +60,57 @@ pub(crate) struct Test {
 
 impl Test {
     pub(crate) fn run(self) -> Result<()> {
-        let mut times = Times::default();
+        let mut times = PhaseTimes::default();
         let toolchain = wasm_target::ensure()?;
-        times.of("components for tests", || guests::build_all(&toolchain))?;
+        times.measure("components for tests", || guests::build_all(&toolchain))?;
         if !self.arguments.is_empty() {
             let binary = step::build_binary(false)?;
             let arguments = ["test", "--locked"].map(str::to_owned).into_iter().chain(self.arguments);
             return step::cargo(arguments).env("SHARDLOOM_BIN", binary).run();
         }
-        let second = workspace(self.all, &mut times)?;
-        times.of("conformance, SDKs, examples and doc tests", || {
+        let flaky = test_workspace(self.all, &mut times)?;
+        times.measure("conformance, SDKs, examples and doc tests", || {
             // The first needs the most CPU time. The second mostly waits for short single-threaded programs.
             parallel::join(
-                || conformance::hold_to_one_suite(&toolchain),
-                || rust_sdk_and_docs().and_then(|()| scripts(self.all)),
+                || conformance::build_and_test(&toolchain),
+                || rust_sdk_and_docs().and_then(|()| test_other_languages(self.all)),
             )
         })?;
-        times.of("dashboard", dashboard)?;
-        for test in second {
+        times.measure("dashboard", test_dashboard)?;
+        for test in flaky {
             eprintln!("PASSED AT THE SECOND TRY ONLY, which is a fault: {test}");
         }
         Ok(())
     }
 }
 
-/// How long the parts take: said once all have ended, by failing or not.
+/// The duration of each phase. They are printed on drop, whether or not the run failed.
 #[derive(Default)]
-struct Times(Vec<(&'static str, Duration)>);
+struct PhaseTimes(Vec<(&'static str, Duration)>);
 
-impl Times {
-    fn of<T>(&mut self, part: &'static str, run: impl FnOnce() -> T) -> T {
-        let begun = Instant::now();
+impl PhaseTimes {
+    fn measure<T>(&mut self, phase: &'static str, run: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
         let result = run();
-        self.0.push((part, begun.elapsed()));
+        self.0.push((phase, started.elapsed()));
         result
     }
 }
 
-impl Drop for Times {
+impl Drop for PhaseTimes {
     fn drop(&mut self) {
-        for (part, time) in &self.0 {
-            eprintln!("{:5} s  {part}", time.as_secs());
+        for (phase, time) in &self.0 {
+            eprintln!("{:5} s  {phase}", time.as_secs());
         }
     }
 }
 
-/// All tests of the workspace, and the binary `shardloom` for all steps after them. Says which have passed at
-/// the second try only.
-fn workspace(all: bool, times: &mut Times) -> Result<Vec<String>> {
-    // Building all tests builds the binary too. Alone it would be built with other features of its dependencies, hence again.
-    let mut programs = programs::build()?;
+/// Runs all workspace tests, and builds the `shardloom` binary for the later steps. Returns the tests that
+/// passed only on a retry.
+fn test_workspace(all: bool, times: &mut PhaseTimes) -> Result<Vec<String>> {
+    // Building all tests also builds the binary. Building it alone would enable different dependency features
+    // and compile it again.
+    let mut programs = test_binaries::build()?;
     let binary = artefacts::profile_directory()?.join("shardloom");
     artefacts::use_binary(binary);
     install_tools();
@@ -120,18 +123,18 @@ fn workspace(all: bool, times: &mut Times) -> Result<Vec<String>> {
     if let Err(error) = go_guest::fetch() {
         eprintln!("tests that need Go are left out: {error:#}");
     }
-    let (left_out, wanted): (Vec<_>, Vec<_>) =
+    let (skipped, wanted): (Vec<_>, Vec<_>) =
         programs.iter().partition(|program| !all && program.has_passed());
-    for Program { package, target, .. } in left_out {
+    for TestBinary { package, target, .. } in skipped {
         eprintln!("{} ({target}) has passed as it is: `--all` runs it again", package.display());
     }
-    let (processes, within): (Vec<_>, Vec<_>) =
+    let (processes, in_process): (Vec<_>, Vec<_>) =
         wanted.into_iter().partition(|program| program.is(PROCESSES.0, PROCESSES.1));
-    // All that fails is to be known at once: the next run takes as long.
-    let failed = times.of("tests within processes", || run_within(within))?;
-    let (mut second, mut failed) = (Vec::new(), failed);
+    // Collect all failures in one run, because another run takes just as long.
+    let failed = times.measure("tests within processes", || run_in_process_tests(in_process))?;
+    let (mut flaky, mut failed) = (Vec::new(), failed);
     for program in processes {
-        let mut shared = Vec::from(threads(cores() + PROCESS_TESTS_MORE));
+        let mut shared = Vec::from(threads(cores() + EXTRA_PROCESS_TESTS));
         shared.push(format!("--skip={EXCLUSIVE}"));
         if !all {
             eprintln!("skipping the tests in xtask/long-tests.txt: `--all` runs them");
@@ -139,11 +142,11 @@ fn workspace(all: bool, times: &mut Times) -> Result<Vec<String>> {
             shared.extend(names.map(|name| format!("--skip={name}")));
         }
         let [alone] = threads(1);
-        for (part, arguments) in
+        for (phase, arguments) in
             [("process tests", shared), ("exclusive process tests", vec![alone, EXCLUSIVE.to_owned()])]
         {
-            match times.of(part, || second_try::run(program, &arguments)) {
-                Ok(tests) => second.extend(tests),
+            match times.measure(phase, || retry::run(program, &arguments)) {
+                Ok(tests) => flaky.extend(tests),
                 Err(error) => failed.push(error),
             }
         }
@@ -151,28 +154,28 @@ fn workspace(all: bool, times: &mut Times) -> Result<Vec<String>> {
     if !failed.is_empty() {
         bail!("{}", failed.iter().map(|error| format!("{error:#}")).collect::<Vec<_>>().join("\n"));
     }
-    Ok(second)
+    Ok(flaky)
 }
 
-/// Runs programs whose tests start no processes; says what has failed.
-fn run_within(programs: Vec<&Program>) -> Result<Vec<Error>> {
-    let threads = threads(cores() * WAITING_TESTS);
-    let (mut beside, mut failed, mut others) = (Vec::new(), Vec::new(), Vec::new());
+/// Runs the binaries whose tests start no processes, and returns their failures.
+fn run_in_process_tests(programs: Vec<&TestBinary>) -> Result<Vec<Error>> {
+    let threads = threads(cores() * TESTS_PER_CPU);
+    let (mut background, mut failed, mut others) = (Vec::new(), Vec::new(), Vec::new());
     for program in programs {
-        if program.is(COMPUTES.0, COMPUTES.1) {
-            beside.push((program, program.patient_step()?.begin()?));
-        } else if program.is(WAITS.0, WAITS.1) {
-            beside.push((program, program.step(&threads)?.begin()?));
+        if program.is(CPU_BOUND.0, CPU_BOUND.1) {
+            background.push((program, program.low_priority_step()?.start_in_background()?));
+        } else if program.is(MOSTLY_IDLE.0, MOSTLY_IDLE.1) {
+            background.push((program, program.step(&threads)?.start_in_background()?));
         } else {
             others.push(program);
         }
     }
     for program in others {
-        let done = program.step(&threads)?.run_and_read(|_| {});
-        failed.extend(done.and_then(|()| program.note_passed()).err());
+        let result = program.step(&threads)?.run_and_read(|_| {});
+        failed.extend(result.and_then(|()| program.mark_passed()).err());
     }
-    for (program, running) in beside {
-        failed.extend(running.end().and_then(|()| program.note_passed()).err());
+    for (program, running) in background {
+        failed.extend(running.wait().and_then(|()| program.mark_passed()).err());
     }
     Ok(failed)
 }
@@ -185,8 +188,8 @@ fn threads(count: usize) -> [String; 1] {
     [format!("--test-threads={count}")]
 }
 
-/// Networks of the tests are cut by nftables, and have names by dnsmasq; nginx, HAProxy and Caddy stand before a cluster. Where there
-/// is none, those tests say that they are skipped.
+/// Installs the tools that tests need: nftables for network partitions, dnsmasq for DNS, and nginx, HAProxy
+/// and Caddy as proxies. If one is unavailable, its tests report that they are skipped.
 fn install_tools() {
     let needed = [
         ("nft", "--version", "nftables"),
@@ -214,27 +217,28 @@ fn rust_sdk_and_docs() -> Result<()> {
 }
 
 /// The browser tests. They run last and alone, because a browser and three nodes fill two cores.
-fn dashboard() -> Result<()> {
+fn test_dashboard() -> Result<()> {
     if !wasm_target::succeeds(Command::new("npm").arg("--version")) {
         eprintln!("the dashboard tests are skipped: npm is not installed");
         return Ok(());
     }
-    page::test(&artefacts::binary()?)
+    dashboard::test(&artefacts::binary()?)
 }
 
-/// The tests of what is not Rust, as far as the machine has the languages: what is left out is said.
-fn scripts(all: bool) -> Result<()> {
+/// Runs the tests in other languages. Prints a notice for each language that is not installed.
+fn test_other_languages(all: bool) -> Result<()> {
     if !all {
         // Both suites build and compile components. The conformance suite still covers both SDKs.
         eprintln!("skipping the tests of the JavaScript and Python handler SDKs: `--all` runs them");
     }
     let sdk = wasm_target::repository().join("sdk");
-    // Tests of handlers run on `shardloom world`. With SHARDLOOM_BIN others would run too, on a cluster.
+    // Handler tests use `shardloom world` from `PATH`. Setting `SHARDLOOM_BIN` would also enable the tests
+    // that need a cluster.
     let program = artefacts::binary()?.parent().map(Path::to_path_buf);
     let path = env::join_paths(
         program.into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default())),
     )?;
-    let tests_by = |runner: &str| {
+    let test_command = |runner: &str| {
         let mut tests = Command::new(runner);
         tests.env("PATH", &path);
         tests
@@ -243,10 +247,10 @@ fn scripts(all: bool) -> Result<()> {
         if all {
             python_guest::test(&artefacts::binary()?)?;
         }
-        let mut tests = tests_by("python3");
+        let mut tests = test_command("python3");
         tests.current_dir(sdk.join("client-python")).args(["-m", "unittest", "discover", "--quiet", "tests"]);
         wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
-        let mut tests = tests_by("python3");
+        let mut tests = test_command("python3");
         tests.current_dir(wasm_target::repository().join("examples/leaderboard"));
         tests.args(["-m", "unittest", "--quiet"]).env("PYTHONPATH", sdk.join("python"));
         wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
@@ -257,10 +261,10 @@ fn scripts(all: bool) -> Result<()> {
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
         let quick = ["client-javascript", "../examples/board", "../examples/booking"];
         for directory in quick.into_iter().chain(all.then_some("javascript")) {
-            let mut tests = tests_by("npm");
+            let mut tests = test_command("npm");
             wasm_target::run(tests.current_dir(sdk.join(directory)).args(["test", "--silent"]))?;
         }
-        let mut tests = tests_by("npm");
+        let mut tests = test_command("npm");
         tests.current_dir(wasm_target::repository().join("examples/session-store"));
         wasm_target::run(tests.args(["test", "--silent"]))?;
     } else {

@@ -1,8 +1,8 @@
-//! Makes the machine able to compile Rust to WebAssembly.
+//! Sets up a toolchain that compiles Rust to WebAssembly.
 //!
-//! On most machines `rustup target add` does. Where rustup cannot reach its server, Debian's own `rustc-web` is taken
-//! (as root, by apt), and the standard library is compiled once for WebAssembly, into `target/tools`. Nothing else of
-//! the system is changed.
+//! On most machines, `rustup target add` is enough. If rustup cannot reach its server, Debian's `rustc-web`
+//! is installed with apt (as root), and the standard library is compiled once for WebAssembly into
+//! `target/tools`. Nothing else on the system is changed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The target that our guests are compiled for.
+/// The target for which guests are compiled.
 pub(crate) const TARGET: &str = "wasm32-unknown-unknown";
 
-/// Set to anything, it keeps rustup from being asked: the way of machines where it has nothing to give.
+/// If this variable is set, rustup is skipped, as on machines where it cannot provide the target.
 const NO_RUSTUP: &str = "SHARDLOOM_NO_RUSTUP";
 
 /// How long rustup may try to download the target.
@@ -23,20 +23,22 @@ const RUSTUP_TIME_MAX: Duration = Duration::from_secs(120);
 
 const DEBIAN_PACKAGES: [&str; 3] = ["rustc-web", "cargo-web", "rust-web-src"];
 
-/// What compiles guests.
+/// The toolchain that compiles guests.
 #[derive(Debug)]
 pub(crate) struct Toolchain {
     cargo: PathBuf,
-    /// The compiler, where it is not the one that cargo would take.
+    /// The compiler, if it is not cargo's default.
     rustc: Option<PathBuf>,
-    /// Where the standard library for WebAssembly is, if it is not beside the compiler.
+    /// The sysroot with the WebAssembly standard library, if it is not the compiler's own.
     sysroot: Option<PathBuf>,
-    /// The linkers of the compiler that this program was built with: they speak the component model.
+    /// The linker directory of the compiler that built this program. These linkers support the component
+    /// model.
     linkers: PathBuf,
 }
 
 impl Toolchain {
-    /// A cargo command that compiles for [`TARGET`] with the component linker, whatever the caller's environment says.
+    /// Returns a cargo command that compiles for [`TARGET`] with the component linker, regardless of the
+    /// caller's environment.
     pub(crate) fn cargo(&self) -> Command {
         let mut command = Command::new(&self.cargo);
         for variable in [
@@ -54,7 +56,7 @@ impl Toolchain {
         let mut flags = vec![
             format!("-Clinker={}", self.linkers.join("wasm-component-ld").display()),
             format!("-Clink-arg=--wasm-ld-path={}", self.linkers.join("gcc-ld/wasm-ld").display()),
-            // The stack comes first in memory, so that overrunning it traps; guests need little of it.
+            // The stack is placed first in memory, so that an overflow traps. Guests need only a small stack.
             "-Clink-arg=-zstack-size=65536".to_owned(),
         ];
         if let Some(sysroot) = &self.sysroot {
@@ -65,7 +67,7 @@ impl Toolchain {
     }
 }
 
-/// Finds a toolchain that compiles to WebAssembly, or makes one.
+/// Finds or installs a toolchain that compiles to WebAssembly.
 pub(crate) fn ensure() -> Result<Toolchain> {
     let rustc = PathBuf::from("rustc");
     let linkers = PathBuf::from(output(Command::new(&rustc).args(["--print", "sysroot"]))?)
@@ -88,7 +90,7 @@ pub(crate) fn ensure() -> Result<Toolchain> {
     Ok(Toolchain { cargo, rustc: Some(rustc), sysroot: Some(sysroot), linkers })
 }
 
-/// Whether the compiler has a standard library for the target.
+/// Returns whether the compiler has a standard library for the target.
 fn has_std(rustc: &Path) -> Result<bool> {
     let directory = output(Command::new(rustc).args(["--print", "target-libdir", "--target", TARGET]))?;
     Ok(has_core(Path::new(&directory)))
@@ -103,8 +105,8 @@ fn rustup_adds_target() -> bool {
     eprintln!("adding {TARGET} by rustup");
     let child = Command::new("rustup").args(["target", "add", TARGET]).stdin(Stdio::null()).spawn();
     let Ok(mut child) = child else { return false };
-    let give_up = Instant::now() + RUSTUP_TIME_MAX;
-    while Instant::now() < give_up {
+    let deadline = Instant::now() + RUSTUP_TIME_MAX;
+    while Instant::now() < deadline {
         match child.try_wait() {
             Ok(Some(status)) => return status.success(),
             Ok(None) => thread::sleep(Duration::from_millis(100)),
@@ -112,7 +114,7 @@ fn rustup_adds_target() -> bool {
         }
     }
     eprintln!("rustup took more than {} s", RUSTUP_TIME_MAX.as_secs());
-    // It has had its time; how it ends no longer matters.
+    // rustup has timed out, so its exit status no longer matters.
     let _ = child.kill();
     let _ = child.wait();
     false
@@ -132,7 +134,7 @@ fn install_debian_packages() -> Result<()> {
         run(apt_get().args(["-qq", "update"]))?;
     }
     eprintln!("installing {wanted}");
-    // An archive directory of our own: other runs of apt may empty the shared one at any time.
+    // Use a private archive directory, because other apt runs may empty the shared one at any time.
     let archives = tools()?.join("apt");
     fs::create_dir_all(archives.join("partial"))?;
     let option = format!("Dir::Cache::archives={}", archives.display());
@@ -147,9 +149,9 @@ fn install_debian_packages() -> Result<()> {
         "install",
         "--no-install-recommends",
     ]);
-    let done = run(install.args(DEBIAN_PACKAGES).stdout(Stdio::null()));
+    let result = run(install.args(DEBIAN_PACKAGES).stdout(Stdio::null()));
     fs::remove_dir_all(&archives)?;
-    done.with_context(|| {
+    result.with_context(|| {
         format!("to compile guests, `rustup target add {TARGET}` or {wanted} of Debian is needed")
     })
 }
@@ -161,7 +163,7 @@ fn apt_get() -> Command {
     command
 }
 
-/// Compiles the standard library with Debian's compiler, from Debian's sources; once per version.
+/// Compiles the standard library from Debian's sources with Debian's compiler, once per version.
 fn build_std(cargo: &Path, rustc: &Path) -> Result<PathBuf> {
     let version = output(Command::new(rustc).arg("--version"))?;
     let sysroot = tools()?.join("wasm-sysroot");
@@ -199,7 +201,7 @@ fn build_std(cargo: &Path, rustc: &Path) -> Result<PathBuf> {
         library.display()
     );
     remove(&work)?;
-    // Last: a sysroot with a stamp is whole.
+    // Write the stamp last, because it marks the sysroot as complete.
     fs::write(&stamp, version)?;
     Ok(sysroot)
 }
@@ -214,14 +216,14 @@ codegen-units = 1
 panic = "abort"
 "#;
 
-/// The directory of tools that this program made or fetched: `target/tools` of the repository.
+/// Returns `target/tools`, the directory for tools that xtask builds or downloads.
 pub(crate) fn tools() -> Result<PathBuf> {
     let directory = repository().join("target/tools");
     fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
     Ok(directory)
 }
 
-/// The root of the repository.
+/// Returns the repository root.
 pub(crate) fn repository() -> &'static Path {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     own.parent().unwrap_or(own)
@@ -240,7 +242,7 @@ fn remove(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command whose failure is an answer too; it prints nothing.
+/// Runs a command silently, and returns whether it succeeded.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
     let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     quiet.status().is_ok_and(|status| status.success())
@@ -253,7 +255,7 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// What a command that must succeed prints, without the last line's end.
+/// Runs a command that must succeed, and returns its output without trailing whitespace.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("starting {command:?}"))?;
     if !output.status.success() {

@@ -1,25 +1,25 @@
-//! Tokens: leave to use the API, and leave to join.
+//! API tokens and join tokens.
 
 use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Reader};
-use shardloom_control::{TokenLimits, Workloads};
+use shardloom_control::{TokenLimits, WorkloadPattern};
 
-use crate::calendar::utc;
-use crate::endpoint::About::{Cluster, Shared};
+use crate::calendar::format_utc;
+use crate::endpoint::EndpointScope::{Cluster, Shared};
 use crate::endpoint::{Endpoint, Verb};
-use crate::moment::Since;
-use crate::words::{word_of, words};
+use crate::entry_time::Since;
+use crate::string_enum::{string_enum, string_newtype};
 
-/// Tells whose token a request carries.
+/// Returns the token that authenticated the request.
 pub const ME: Endpoint<(), (), Holder> =
     Endpoint::new(Verb::Get, "/v1/me", (Reader, Shared), "Get the current token's name and permissions");
-/// Lists the tokens of the API.
+/// Lists API tokens.
 pub const LIST: Endpoint<(), (), Vec<AccessToken>> =
     Endpoint::new(Verb::Get, "/v1/admin/access", (Admin, Cluster), "List API tokens, without their secrets");
-/// Makes one.
+/// Creates an API token.
 pub const CREATE: Endpoint<(), NewAccessToken, AccessSecret> = Endpoint::new(
     Verb::Post,
     "/v1/admin/access",
@@ -27,15 +27,15 @@ pub const CREATE: Endpoint<(), NewAccessToken, AccessSecret> = Endpoint::new(
     "Create an API token with a role, and an optional workload scope and expiry",
 )
 .creates();
-/// Revokes one.
+/// Revokes an API token.
 pub const REVOKE: Endpoint<(), (), Revoked> =
     Endpoint::new(Verb::Delete, "/v1/admin/access/{name}", (Admin, Cluster), "Revoke an API token");
-/// Makes a join token.
+/// Creates a join token.
 pub const JOIN_TOKEN: Endpoint<(), NewJoinToken, JoinToken> =
     Endpoint::new(Verb::Post, "/v1/admin/tokens", (Admin, Cluster), "Create a join token");
 
-word_of! {
-    /// What the holder of a token may do; each may do what those before it may.
+string_newtype! {
+    /// A token's role. Each role includes the permissions of the roles before it.
     TokenRole, shardloom_control::TokenRole::ALL.map(shardloom_control::TokenRole::name)
 }
 
@@ -69,11 +69,10 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Those of these limits.
-    pub fn of(limits: &TokenLimits) -> Bounds {
+    pub fn from_limits(limits: &TokenLimits) -> Bounds {
         Bounds {
             workloads: limits.workloads.iter().map(ToString::to_string).collect(),
-            expires_at: limits.ends_at_unix_ms.map(utc),
+            expires_at: limits.ends_at_unix_ms.map(format_utc),
             expires_at_unix_ms: limits.ends_at_unix_ms,
         }
     }
@@ -107,7 +106,7 @@ pub struct NewAccessToken {
     /// the token is cluster-wide.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[schemars(with = "Vec<String>")]
-    pub workloads: BTreeSet<Workloads>,
+    pub workloads: BTreeSet<WorkloadPattern>,
     /// The token's lifetime, in seconds. If omitted, the token never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_s: Option<u64>,
@@ -128,10 +127,10 @@ pub struct AccessSecret {
     pub token: String,
 }
 
-words! {
-    /// What has become of a token.
+string_enum! {
+    /// The state of a token.
     TokenState {
-        /// It is good for nothing.
+        /// The token is no longer valid.
         Revoked = "revoked",
     }
 }

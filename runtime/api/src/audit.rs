@@ -1,14 +1,14 @@
-//! Who changed what, when, and what came of it.
+//! The audit log: each change, its author, its time and its outcome.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::words;
+use crate::string_enum::string_enum;
 
-/// Reads the audit.
+/// Reads the audit log.
 pub const AUDIT: Endpoint<AuditQuery, (), Audit> =
     Endpoint::new(Verb::Get, "/v1/audit", (Reader, Cluster), "Read the audit log");
 
@@ -32,12 +32,12 @@ pub struct Audit {
     pub dropped: u64,
 }
 
-words! {
-    /// What came of what somebody wanted.
+string_enum! {
+    /// The outcome of a requested action.
     AuditOutcome {
-        /// It was done.
+        /// The action was performed.
         Done = "done",
-        /// It was refused.
+        /// The action was rejected.
         Refused = "refused",
     }
 }

@@ -1,51 +1,51 @@
-//! What a backup reads.
+//! The endpoints that a backup reads from.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Content, Endpoint, Verb};
 
-/// What the control log knows of the names of workloads.
+/// Lists the control state's metadata for each workload name.
 pub const NAMES: Endpoint<(), (), BTreeMap<String, Kept>> = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/names",
     (Admin, Cluster),
     "List deployed and undeployed workloads with their retained versions",
 );
-/// Names whose state was deleted, each with the last entry of the control log that did so.
+/// Lists the workloads whose state was deleted, each with the Raft log index of its latest deletion.
 pub const DELETIONS: Endpoint<(), (), BTreeMap<String, u64>> = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/deletions",
     (Admin, Cluster),
     "List workloads whose state was deleted, with the Raft log index of the deletion",
 );
-/// Has messages stay with their senders after they have arrived: shards are copied at different moments.
+/// Makes senders retain their messages after delivery, because shards are copied at different times.
 pub const RETAIN: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
     Verb::Post,
     "/v1/admin/backup/messages",
     (Admin, Cluster),
     "Retain delivered messages for 15 minutes so that a backup includes them",
 );
-/// Lets go of them, unless another backup needs them.
+/// Releases the retained messages, unless another backup needs them.
 pub const RELEASE: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
     Verb::Delete,
     "/v1/admin/backup/messages",
     (Admin, Cluster),
     "Release the messages retained for a backup",
 );
-/// The state of a shard, as [`shard_file`](shardloom_protocol::shard_file) draws it.
+/// Downloads a shard's state in the [`shard_file`](shardloom_protocol::shard_file) format.
 pub const SHARD: Endpoint = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/shards/{shard}",
     (Admin, Cluster),
     "Download a snapshot of a shard while it stays online",
 )
-.gives(Content::Bytes("application/octet-stream"));
+.with_response_content(Content::Bytes("application/octet-stream"));
 
 /// The backup that messages are retained for.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -65,4 +65,4 @@ pub struct Retained {}
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 #[schemars(inline)]
-pub struct Kept(#[schemars(with = "serde_json::Value")] pub KeptName);
+pub struct Kept(#[schemars(with = "serde_json::Value")] pub SavedName);

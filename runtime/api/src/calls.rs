@@ -1,15 +1,15 @@
-//! Calls of workloads. Their bodies are the workloads' own.
+//! Calls to workloads. Each workload defines its own request and response bodies.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::endpoint::{Content, Endpoint, Verb};
 
-/// How many milliseconds the caller waits.
+/// The caller's timeout, in milliseconds.
 pub const TIMEOUT_HEADER: &str = "shardloom-timeout-ms";
-/// Under which key a call is carried out once, however often it is sent.
+/// The idempotency key, which makes a call execute once however often it is sent.
 pub const IDEMPOTENCY_HEADER: &str = "idempotency-key";
-/// What every reply of a call carries of ours, as far as it is known.
+/// The headers that Shardloom adds to every call response, if their values are known.
 pub const REPLY_HEADERS: [&str; 5] = [
     "shardloom-node",
     "shardloom-node-http",
@@ -20,26 +20,30 @@ pub const REPLY_HEADERS: [&str; 5] = [
 
 /// Calls a handler.
 pub const CALL: Endpoint<CallQuery> =
-    Endpoint::open(Verb::Post, "/v1/call/{workload}/{key}", "Call a workload's handler")
-        .takes(Content::Bytes("application/octet-stream"))
-        .gives(Content::Bytes("application/octet-stream"));
-/// Asks a handler. With `accept: text/event-stream` it opens a feed, with `upgrade: websocket` a socket.
-pub const QUESTION: Endpoint<CallQuery> = Endpoint::open(
+    Endpoint::public(Verb::Post, "/v1/call/{workload}/{key}", "Call a workload's handler")
+        .with_request_content(Content::Bytes("application/octet-stream"))
+        .with_response_content(Content::Bytes("application/octet-stream"));
+/// Queries a handler. Opens a feed with `accept: text/event-stream`, or a WebSocket with
+/// `upgrade: websocket`.
+pub const QUERY: Endpoint<CallQuery> = Endpoint::public(
     Verb::Get,
     "/v1/call/{workload}/{key}",
     "Run a read-only query, or subscribe to a feed over server-sent events or a WebSocket",
 )
-.gives(Content::Bytes("application/octet-stream"));
-/// Sends a request to a component of wasi:http.
-pub const WEB: Endpoint =
-    Endpoint::open(Verb::Any, "/w/{workload}/{path}", "Send a request with any method to an HTTP component")
-        .takes(Content::Bytes("*/*"))
-        .gives(Content::Bytes("*/*"));
+.with_response_content(Content::Bytes("application/octet-stream"));
+/// Sends a request to a `wasi:http` component.
+pub const WEB: Endpoint = Endpoint::public(
+    Verb::Any,
+    "/w/{workload}/{path}",
+    "Send a request with any method to an HTTP component",
+)
+.with_request_content(Content::Bytes("*/*"))
+.with_response_content(Content::Bytes("*/*"));
 
-/// What stands before the path of a request in the place where its client finds the login (RFC 9728).
+/// The prefix that a client adds to a request path to find its protected resource metadata (RFC 9728).
 pub const LOGIN_PREFIX: &str = "/.well-known/oauth-protected-resource";
-/// Says where the callers of a workload log in.
-pub const LOGIN: Endpoint<(), (), Login> = Endpoint::open(
+/// Returns the token issuer for a workload's callers.
+pub const LOGIN: Endpoint<(), (), Login> = Endpoint::public(
     Verb::Get,
     "/.well-known/oauth-protected-resource/{path}",
     "Get the token issuer for a path",

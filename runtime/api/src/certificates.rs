@@ -1,23 +1,23 @@
-//! The authorities and certificates by which nodes know each other, and their rotation.
+//! The certificate authorities and certificates that authenticate nodes to each other, and their rotation.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Reader};
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::moment::Since;
+use crate::entry_time::Since;
 use crate::nodes::NodeState;
-use crate::words::words;
+use crate::string_enum::string_enum;
 
-/// Shows them.
+/// Returns the certificate authorities and node certificates.
 pub const CERTIFICATES: Endpoint<(), (), Certificates> = Endpoint::new(
     Verb::Get,
     "/v1/certificates",
     (Reader, Cluster),
     "Get certificate authorities, node certificates and rotation progress",
 );
-/// Begins a rotation; it goes on by itself.
+/// Starts a rotation, which then continues automatically.
 pub const ROTATE: Endpoint<(), (), Certificates> = Endpoint::new(
     Verb::Post,
     "/v1/admin/certificates/rotate",
@@ -37,12 +37,12 @@ pub struct Certificates {
     pub rotation: Option<Rotation>,
 }
 
-words! {
-    /// Whether an authority signs.
+string_enum! {
+    /// The state of a certificate authority.
     AuthorityState {
-        /// It signs.
+        /// The current CA, which signs certificates.
         InForce = "in-force",
-        /// It will, when the rotation has come so far.
+        /// The CA that takes over later in the rotation.
         Next = "next",
     }
 }

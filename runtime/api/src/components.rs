@@ -1,27 +1,27 @@
-//! Components, by the sha256 of their bytes.
+//! Components, addressed by the SHA-256 digest of their bytes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Deployer, Reader};
 
-use crate::endpoint::About::{Cluster, Shared};
+use crate::endpoint::EndpointScope::{Cluster, Shared};
 use crate::endpoint::{Content, Endpoint, Verb};
 
 const WASM: Content = Content::Bytes("application/wasm");
 
-/// Uploads one.
+/// Uploads a component.
 pub const UPLOAD: Endpoint<UploadQuery, (), Uploaded> = Endpoint::new(
     Verb::Put,
     "/v1/components/{sha256}",
     (Deployer, Shared),
     "Upload a component by its digest",
 )
-.takes(WASM)
+.with_request_content(WASM)
 .creates();
-/// Downloads one.
+/// Downloads a component.
 pub const DOWNLOAD: Endpoint =
     Endpoint::new(Verb::Get, "/v1/components/{sha256}", (Reader, Cluster), "Download a component")
-        .gives(WASM);
+        .with_response_content(WASM);
 
 /// Upload options.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

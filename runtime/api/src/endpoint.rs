@@ -1,4 +1,4 @@
-//! What an operation is: its method, its path, who may use it, and the types that go in and come out.
+//! Endpoint definitions: the method, path, required role, and request and response types.
 
 use std::any::TypeId;
 use std::marker::PhantomData;
@@ -8,10 +8,10 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use shardloom_control::TokenRole;
 
-/// By which method an operation is used.
+/// The HTTP method of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// GET, and HEAD with it.
+    /// GET, which also covers HEAD.
     Get,
     /// POST.
     Post,
@@ -19,12 +19,12 @@ pub enum Verb {
     Put,
     /// DELETE.
     Delete,
-    /// Whichever.
+    /// Any method.
     Any,
 }
 
 impl Verb {
-    /// The method by its name in HTTP; for whichever, one of them.
+    /// Returns the HTTP method name, or `GET` for `Any`.
     pub const fn name(self) -> &'static str {
         match self {
             Verb::Get | Verb::Any => "GET",
@@ -35,28 +35,28 @@ impl Verb {
     }
 }
 
-/// What an operation is about: a token may be for some workloads alone.
+/// The resource that an endpoint accesses. Used to authorize tokens that are restricted to some workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum About {
-    /// The workload that is the first parameter of its path.
+pub enum EndpointScope {
+    /// The workload named by the first path parameter.
     Workload,
-    /// The one that its query names as `workload`, and where it names none the cluster.
-    Named,
+    /// The workload named by the `workload` query parameter, or the cluster if it is absent.
+    WorkloadInQuery,
     /// The cluster as a whole.
     Cluster,
-    /// Neither: whose token it is, what is known by its digest alone, or a list that has no more than the token is for.
+    /// Neither a workload nor the cluster: the caller's own token, data addressed only by digest, or a list
+    /// that is filtered to the token's workloads.
     Shared,
 }
 
-/// Where the operations of one workload are.
-const OF_WORKLOAD: &str = "/v1/workloads/{name}";
+/// The path prefix of all endpoints for a single workload.
+const WORKLOAD_PATH_PREFIX: &str = "/v1/workloads/{name}";
 
-/// Whether a path is there.
-const fn is_of_workload(path: &str) -> bool {
-    let (path, begin) = (path.as_bytes(), OF_WORKLOAD.as_bytes());
+const fn is_workload_path(path: &str) -> bool {
+    let (path, prefix) = (path.as_bytes(), WORKLOAD_PATH_PREFIX.as_bytes());
     let mut at = 0;
-    while at < begin.len() {
-        if at == path.len() || path[at] != begin[at] {
+    while at < prefix.len() {
+        if at == path.len() || path[at] != prefix[at] {
             return false;
         }
         at += 1;
@@ -64,21 +64,20 @@ const fn is_of_workload(path: &str) -> bool {
     true
 }
 
-/// What a body is.
+/// The format of a request or response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// One JSON value of the operation's type.
+    /// A single JSON value of the endpoint's type.
     Json,
-    /// JSON objects of that type, one a line.
+    /// One JSON object of the endpoint's type per line.
     JsonLines,
-    /// Server-sent events whose data is of that type.
+    /// Server-sent events whose data has the endpoint's type.
     Events,
-    /// Bytes of this media type.
+    /// Raw bytes with this media type.
     Bytes(&'static str),
 }
 
 impl Content {
-    /// Its media type.
     pub const fn media_type(self) -> &'static str {
         match self {
             Content::Json => "application/json",
@@ -89,63 +88,70 @@ impl Content {
     }
 }
 
-/// An operation with the types of its query, its request's body and its reply; `()` where there is none.
+/// An API endpoint with its query, request body and response types. `()` means that there is none.
 #[derive(Debug)]
 pub struct Endpoint<Q = (), B = (), R = ()> {
-    /// Its method.
     pub verb: Verb,
-    /// Its path; what stands in braces is a parameter.
+    /// The path, with parameters in braces.
     pub path: &'static str,
-    /// Who may use it; everybody where no role is named.
+    /// The required role, or `None` if the endpoint is public.
     pub role: Option<TokenRole>,
-    /// What it is about, for tokens that are for some workloads.
-    pub about: About,
-    /// What it does, in a line.
+    /// The accessed resource, used to authorize tokens that are restricted to some workloads.
+    pub scope: EndpointScope,
+    /// A one-line description.
     pub summary: &'static str,
-    /// What the body of a request is.
-    pub takes: Content,
-    /// What the body of a reply is.
-    pub gives: Content,
-    /// The status of its success.
+    pub request_content: Content,
+    pub response_content: Content,
+    /// The HTTP status on success.
     pub status: u16,
     types: PhantomData<fn(Q, B) -> R>,
 }
 
 impl<Q, B, R> Endpoint<Q, B, R> {
-    /// An operation for whoever has a token for what it is about, of this role or of one that may do more.
+    /// Creates an endpoint that requires a token with at least this role and with access to this scope.
     pub const fn new(
         verb: Verb,
         path: &'static str,
-        (role, about): (TokenRole, About),
+        (role, scope): (TokenRole, EndpointScope),
         summary: &'static str,
     ) -> Self {
         assert!(
-            is_of_workload(path) == matches!(about, About::Workload),
+            is_workload_path(path) == matches!(scope, EndpointScope::Workload),
             "its path names a workload, or does not"
         );
-        Endpoint { role: Some(role), about, ..Endpoint::open(verb, path, summary) }
+        Endpoint { role: Some(role), scope, ..Endpoint::public(verb, path, summary) }
     }
 
-    /// An operation for everybody.
-    pub const fn open(verb: Verb, path: &'static str, summary: &'static str) -> Self {
-        let (takes, gives, status) = (Content::Json, Content::Json, 200);
-        let about = About::Shared;
-        Endpoint { verb, path, role: None, about, summary, takes, gives, status, types: PhantomData }
+    /// Creates an endpoint that requires no token.
+    pub const fn public(verb: Verb, path: &'static str, summary: &'static str) -> Self {
+        let (request_content, response_content, status) = (Content::Json, Content::Json, 200);
+        let scope = EndpointScope::Shared;
+        Endpoint {
+            verb,
+            path,
+            role: None,
+            scope,
+            summary,
+            request_content,
+            response_content,
+            status,
+            types: PhantomData,
+        }
     }
 
-    /// The same for requests with other bodies than JSON.
+    /// Sets the request body format, which defaults to JSON.
     #[must_use]
-    pub const fn takes(self, takes: Content) -> Self {
-        Endpoint { takes, ..self }
+    pub const fn with_request_content(self, request_content: Content) -> Self {
+        Endpoint { request_content, ..self }
     }
 
-    /// The same with other replies than JSON.
+    /// Sets the response body format, which defaults to JSON.
     #[must_use]
-    pub const fn gives(self, gives: Content) -> Self {
-        Endpoint { gives, ..self }
+    pub const fn with_response_content(self, response_content: Content) -> Self {
+        Endpoint { response_content, ..self }
     }
 
-    /// The same with 201 as the status of its success: it makes something.
+    /// Sets the success status to 201, for endpoints that create a resource.
     #[must_use]
     pub const fn creates(self) -> Self {
         Endpoint { status: 201, ..self }
@@ -153,27 +159,25 @@ impl<Q, B, R> Endpoint<Q, B, R> {
 }
 
 impl<Q: 'static, B: 'static, R: 'static> Endpoint<Q, B, R> {
-    /// Whether its requests may have a query.
     pub fn has_query(&self) -> bool {
-        is_something::<Q>()
+        is_non_unit::<Q>()
     }
 
-    /// Whether its requests may have a body.
     pub fn has_body(&self) -> bool {
-        is_something::<B>() || matches!(self.takes, Content::Bytes(_))
+        is_non_unit::<B>() || matches!(self.request_content, Content::Bytes(_))
     }
 }
 
 impl<Q: Serialize, B, R> Endpoint<Q, B, R> {
-    /// Where to send a request: the path with this text in place of its parameter, and the query.
+    /// Returns the request target: the path with `parameter` substituted, followed by the query string.
     pub fn target(&self, parameter: &str, query: &Q) -> String {
         let path = match (self.path.find('{'), self.path.find('}')) {
-            (Some(begin), Some(end)) => {
-                format!("{}{}{}", &self.path[..begin], segment(parameter), &self.path[end + 1..])
+            (Some(start), Some(end)) => {
+                format!("{}{}{}", &self.path[..start], encode_segment(parameter), &self.path[end + 1..])
             }
             _ => self.path.to_owned(),
         };
-        // Queries are flat by their types.
+        // Query types are flat, so serialization cannot fail.
         match serde_urlencoded::to_string(query).unwrap_or_default() {
             query if query.is_empty() => path,
             query => format!("{path}?{query}"),
@@ -187,65 +191,61 @@ where
     B: JsonSchema + 'static,
     R: JsonSchema + 'static,
 {
-    /// The same without its types, to be listed with others.
+    /// Erases the type parameters, so that different endpoints can be listed together.
     pub fn operation(&self) -> Operation {
         Operation {
             verb: self.verb,
             path: self.path,
             role: self.role,
-            about: self.about,
+            scope: self.scope,
             summary: self.summary,
-            takes: self.takes,
-            gives: self.gives,
-            query: shape::<Q>(),
-            body: shape::<B>(),
-            reply: shape::<R>(),
+            request_content: self.request_content,
+            response_content: self.response_content,
+            query: schema_fn::<Q>(),
+            body: schema_fn::<B>(),
+            reply: schema_fn::<R>(),
         }
     }
 }
 
-/// Describes a type.
-pub type Shape = fn(&mut SchemaGenerator) -> Schema;
+/// A function that generates a type's JSON schema.
+pub type SchemaFn = fn(&mut SchemaGenerator) -> Schema;
 
-/// An operation as the description has it.
+/// A type-erased [`Endpoint`], used to generate the OpenAPI description.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
-    /// Its method.
     pub verb: Verb,
-    /// Its path, parameters in braces.
+    /// The path, with parameters in braces.
     pub path: &'static str,
-    /// Who may use it; everybody where no role is named.
+    /// The required role, or `None` if the endpoint is public.
     pub role: Option<TokenRole>,
-    /// What it is about.
-    pub about: About,
-    /// What it does.
+    pub scope: EndpointScope,
+    /// A one-line description.
     pub summary: &'static str,
-    /// What the body of a request is.
-    pub takes: Content,
-    /// What the body of a reply is.
-    pub gives: Content,
-    /// The type of its query.
-    pub query: Option<Shape>,
-    /// The type of its request's body.
-    pub body: Option<Shape>,
-    /// The type of its reply.
-    pub reply: Option<Shape>,
+    pub request_content: Content,
+    pub response_content: Content,
+    /// The schema of the query.
+    pub query: Option<SchemaFn>,
+    /// The schema of the request body.
+    pub body: Option<SchemaFn>,
+    /// The schema of the response.
+    pub reply: Option<SchemaFn>,
 }
 
-fn is_something<T: 'static>() -> bool {
+fn is_non_unit<T: 'static>() -> bool {
     TypeId::of::<T>() != TypeId::of::<()>()
 }
 
-fn shape<T: JsonSchema + 'static>() -> Option<Shape> {
-    is_something::<T>().then_some(|generator| generator.subschema_for::<T>())
+fn schema_fn<T: JsonSchema + 'static>() -> Option<SchemaFn> {
+    is_non_unit::<T>().then_some(|generator| generator.subschema_for::<T>())
 }
 
-/// What one segment of a path may hold as it is. The dot is encoded too: a key `..` must stay a key.
-const PLAIN: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
+/// The characters to percent-encode in a path segment. The dot is included so that the key `..` stays a key.
+const SEGMENT_ENCODE_SET: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
 
-/// Encodes text so that it stays one segment of a path, or one value of a query.
-pub fn segment(text: &str) -> String {
-    utf8_percent_encode(text, &PLAIN).to_string()
+/// Percent-encodes text for use as a single path segment or query value.
+pub fn encode_segment(text: &str) -> String {
+    utf8_percent_encode(text, &SEGMENT_ENCODE_SET).to_string()
 }
 
 #[cfg(test)]
@@ -259,12 +259,16 @@ mod tests {
     }
 
     #[test]
-    fn a_request_goes_to_the_path_with_its_parameter_and_query() {
-        let endpoint: Endpoint<Query> =
-            Endpoint::new(Verb::Post, "/v1/things/{name}/turn", (TokenRole::Admin, About::Cluster), "");
+    fn target_includes_parameter_and_query() {
+        let endpoint: Endpoint<Query> = Endpoint::new(
+            Verb::Post,
+            "/v1/things/{name}/turn",
+            (TokenRole::Admin, EndpointScope::Cluster),
+            "",
+        );
         let target = endpoint.target("a/b", &Query { to: None, name: "x&y" });
         assert_eq!(target, "/v1/things/a%2Fb/turn?name=x%26y");
-        let plain: Endpoint = Endpoint::open(Verb::Get, "/healthz", "");
+        let plain: Endpoint = Endpoint::public(Verb::Get, "/healthz", "");
         assert_eq!(plain.target("", &()), "/healthz");
         assert!(endpoint.has_query() && !endpoint.has_body() && !plain.has_query());
     }

@@ -1,7 +1,7 @@
-//! What happens in the cluster, as a stream of server-sent events.
+//! Cluster events, as a stream of server-sent events.
 //!
-//! The id of an event is its index in the control log, the same on every node: a client that has lost its node goes on at another with the last id
-//! that it has seen, in `last-event-id` or `since`.
+//! An event's ID is its Raft log index, which is the same on every node. A client that loses its node can
+//! resume on another by sending the last ID that it saw in `last-event-id` or `since`.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,22 @@ use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
 use crate::access::TokenRole;
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Content, Endpoint, Verb};
-use crate::moment::Entry;
-use crate::words::{word_of, words};
+use crate::entry_time::Entry;
+use crate::string_enum::{string_enum, string_newtype};
 
-/// What a client sends that has lost its connection.
+/// The header that a client sends when it reconnects.
 pub const LAST_EVENT_ID: &str = "last-event-id";
 
-/// Reads the events, and follows them.
+/// Streams past events, and optionally new ones.
 pub const EVENTS: Endpoint<EventQuery, (), Event> = Endpoint::new(
     Verb::Get,
     "/v1/events",
     (Reader, Cluster),
     "Stream cluster events as server-sent events, with Raft log indexes as event IDs",
 )
-.gives(Content::Events);
+.with_response_content(Content::Events);
 
 /// Options for the event stream.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -43,22 +43,22 @@ impl Default for EventQuery {
     }
 }
 
-/// That events before an index are not kept: the client has missed some.
+/// The event type that reports missed events: those before some index are no longer retained.
 pub const GAP: &str = "gap";
 
-word_of! {
-    /// What has happened.
+string_newtype! {
+    /// The type of a cluster event.
     EventType, shardloom_control::Event::NAMES.iter().chain(&[GAP]).collect::<Vec<_>>()
 }
 
-words! {
-    /// What is wanted of a member.
+string_enum! {
+    /// A node's intended membership status.
     Standing {
-        /// It waits for an operator.
+        /// The node is waiting for an operator to admit it.
         Pending = "pending",
-        /// It takes part.
+        /// The node is a full member.
         Active = "active",
-        /// It hands everything over.
+        /// The node is handing over its shards and replicas.
         Draining = "draining",
     }
 }

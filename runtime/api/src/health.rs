@@ -1,21 +1,21 @@
-//! Whether a node answers and serves, for balancers and monitors.
+//! Liveness and readiness checks for load balancers and monitors.
 
-use crate::endpoint::{About, Content, Endpoint, Verb};
+use crate::endpoint::{Content, Endpoint, EndpointScope, Verb};
 
 const TEXT: Content = Content::Bytes("text/plain");
 
-/// Whether the process answers.
-pub const HEALTHZ: Endpoint =
-    Endpoint::open(Verb::Get, "/healthz", "Check that the process is responsive").gives(TEXT);
-/// Whether the node serves.
+/// Checks that the process responds.
+pub const HEALTHZ: Endpoint = Endpoint::public(Verb::Get, "/healthz", "Check that the process is responsive")
+    .with_response_content(TEXT);
+/// Checks that the node is serving.
 pub const READYZ: Endpoint =
-    Endpoint::open(Verb::Get, "/readyz", "Check that the node has a lease and a committed shard map")
-        .gives(TEXT);
-/// Metrics.
+    Endpoint::public(Verb::Get, "/readyz", "Check that the node has a lease and a committed shard map")
+        .with_response_content(TEXT);
+/// Returns Prometheus metrics.
 pub const METRICS: Endpoint = Endpoint::new(
     Verb::Get,
     "/metrics",
-    (shardloom_control::TokenRole::Reader, About::Cluster),
+    (shardloom_control::TokenRole::Reader, EndpointScope::Cluster),
     "Get Prometheus metrics",
 )
-.gives(Content::Bytes("application/openmetrics-text"));
+.with_response_content(Content::Bytes("application/openmetrics-text"));

@@ -1,22 +1,24 @@
-//! The admin API as types: its operations, what they take, and what they answer.
+//! Typed definitions of the admin API: its endpoints, requests and responses.
 //!
-//! The server answers with these types, the command line and the tests read them, and `/v1/openapi.json` is made of them. So a field has one
-//! name, in one place.
+//! The server responds with these types, the CLI and the tests parse them, and `/v1/openapi.json` is
+//! generated from them, so each field is named in one place.
 //!
-//! To add an operation: an [`Endpoint`] in the file of its topic, with the types of its query, body and reply; then its handler in the
-//! server's table of routes.
+//! To add an operation, declare an [`Endpoint`] with its query, body and response types in the module for its
+//! topic. Then add its handler to the server's route table.
 //!
-//! Replies are read leniently: a field that an older node leaves out has its default, and a word that a newer one says is `Unknown`. A field
-//! may be added at any time, but never renamed or removed.
+//! Responses are parsed leniently. A field that an older node omits gets its default, and an enum value that
+//! only a newer node knows becomes `Unknown`. Fields may be added at any time, but never renamed or removed.
 //!
-//! - [`endpoint`]: what an operation is, for those who serve it and those who ask.
-//! - [`openapi`]: the description for programs.
+//! - [`endpoint`]: endpoint definitions, shared by the server and its clients.
+//! - [`openapi`]: the OpenAPI description.
 //! - [`code`], [`problem`]: errors.
-//! - [`moment`]: when an entry of the control log was written; [`calendar`]: the wall clock as people read it.
-//! - [`words`]: closed sets of words; [`text`]: what others have written, as it may be shown.
-//! - [`manifest`]: the body of a deploy; [`spec_fields`]: what it and a backup say of a version.
-//! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`], [`health`], [`logs`], [`messages`], [`moves`],
-//!   [`nodes`], [`operations`], [`place`], [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`], [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workloads`].
+//! - [`entry_time`]: timestamps of Raft log entries; [`calendar`]: formatting of wall-clock times.
+//! - [`string_enum`]: string-valued enums; [`text`]: decoding and escaping of untrusted text.
+//! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
+//! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`],
+//!   [`health`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`], [`plan`],
+//!   [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`], [`tolerance`],
+//!   [`traffic`], [`weigher`], [`why`], [`workloads`].
 
 pub mod access;
 pub mod audit;
@@ -27,18 +29,18 @@ pub mod certificates;
 pub mod code;
 pub mod components;
 pub mod endpoint;
+pub mod entry_time;
 pub mod events;
 pub mod health;
+pub mod location;
 pub mod logs;
 pub mod manifest;
 pub mod messages;
-pub mod moment;
 pub mod moves;
 pub mod nodes;
 pub mod objects;
 pub mod openapi;
 pub mod operations;
-pub mod place;
 pub mod plan;
 pub mod problem;
 pub mod repair;
@@ -48,15 +50,15 @@ pub mod settings;
 pub mod shards;
 pub mod spec_fields;
 pub mod status;
+pub mod string_enum;
 pub mod text;
 pub mod timers;
 pub mod tolerance;
 pub mod traffic;
 pub mod weigher;
 pub mod why;
-pub mod words;
 pub mod workloads;
 
 pub use code::Code;
-pub use endpoint::{About, Endpoint, Operation, Verb};
+pub use endpoint::{Endpoint, EndpointScope, Operation, Verb};
 pub use problem::Problem;

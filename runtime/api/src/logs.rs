@@ -1,21 +1,21 @@
-//! What the guests of a node say.
+//! The logs of a node's guests.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
-use crate::endpoint::About::Named;
+use crate::endpoint::EndpointScope::WorkloadInQuery;
 use crate::endpoint::{Content, Endpoint, Verb};
-use crate::place::CallCause;
+use crate::location::CallCause;
 
-/// Reads their lines, and follows them.
+/// Streams past log lines, and optionally new ones.
 pub const LOGS: Endpoint<LogQuery, (), LogNews> = Endpoint::new(
     Verb::Get,
     "/v1/logs",
-    (Reader, Named),
+    (Reader, WorkloadInQuery),
     "Stream component logs as one JSON object per line",
 )
-.gives(Content::JsonLines);
+.with_response_content(Content::JsonLines);
 
 /// Filters and options for the log stream.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -42,17 +42,18 @@ pub struct LogQuery {
 }
 
 impl LogQuery {
-    /// Whether a line is wanted.
-    pub fn wants(&self, line: &LogLine) -> bool {
+    /// Returns whether `line` passes all filters.
+    pub fn matches(&self, line: &LogLine) -> bool {
         let LogLine { workload, shard, level, message, failure, .. } = line;
-        let called = failure.iter().flat_map(|failure| [&failure.key, &failure.method]).flatten();
-        let texts = || called.clone().chain([message]);
-        let matters = |least: LogLevel| LogLevel::of_name(level).is_none_or(|level| level >= least);
+        let call_fields = failure.iter().flat_map(|failure| [&failure.key, &failure.method]).flatten();
+        let texts = || call_fields.clone().chain([message]);
+        let is_severe_enough =
+            |min_level: LogLevel| LogLevel::from_name(level).is_none_or(|level| level >= min_level);
         let contains =
             |wanted: &String| texts().any(|text| text.to_lowercase().contains(&wanted.to_lowercase()));
         self.workload.as_deref().is_none_or(|wanted| wanted == workload)
             && self.shard.is_none_or(|wanted| wanted == *shard)
-            && self.level.is_none_or(matters)
+            && self.level.is_none_or(is_severe_enough)
             && self.containing.as_ref().is_none_or(contains)
     }
 }
@@ -60,7 +61,6 @@ impl LogQuery {
 /// A log level, in order of increasing severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "they are called so everywhere")]
 pub enum LogLevel {
     Trace,
     Debug,
@@ -71,7 +71,7 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    /// All of them, with their names.
+    /// All levels, with their names.
     pub const ALL: [(&'static str, LogLevel); 6] = [
         ("trace", LogLevel::Trace),
         ("debug", LogLevel::Debug),
@@ -81,8 +81,7 @@ impl LogLevel {
         ("critical", LogLevel::Critical),
     ];
 
-    /// The level with this name.
-    pub fn of_name(name: &str) -> Option<LogLevel> {
+    pub fn from_name(name: &str) -> Option<LogLevel> {
         Some(LogLevel::ALL.iter().find(|(known, _)| *known == name)?.1)
     }
 }
@@ -163,21 +162,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_wanted_by_all_that_is_said_of_it() {
+    fn line_must_match_all_filters() {
         let (workload, level, message) = ("w".into(), "warn".into(), "Disk FULL".into());
         let line = LogLine { workload, shard: 7, level, message, ..LogLine::default() };
-        let wants = |query: LogQuery| query.wants(&line);
+        let is_match = |query: LogQuery| query.matches(&line);
         let none = LogQuery::default;
-        assert!(wants(none()));
-        assert!(wants(LogQuery { workload: Some("w".into()), shard: Some(7), ..none() }));
-        assert!(wants(LogQuery {
+        assert!(is_match(none()));
+        assert!(is_match(LogQuery { workload: Some("w".into()), shard: Some(7), ..none() }));
+        assert!(is_match(LogQuery {
             level: Some(LogLevel::Warn),
             containing: Some("disk full".into()),
             ..none()
         }));
-        assert!(!wants(LogQuery { workload: Some("v".into()), ..none() }));
-        assert!(!wants(LogQuery { shard: Some(8), ..none() }));
-        assert!(!wants(LogQuery { level: Some(LogLevel::Error), ..none() }));
-        assert!(!wants(LogQuery { containing: Some("empty".into()), ..none() }));
+        assert!(!is_match(LogQuery { workload: Some("v".into()), ..none() }));
+        assert!(!is_match(LogQuery { shard: Some(8), ..none() }));
+        assert!(!is_match(LogQuery { level: Some(LogLevel::Error), ..none() }));
+        assert!(!is_match(LogQuery { containing: Some("empty".into()), ..none() }));
     }
 }

@@ -1,8 +1,7 @@
-//! The body of a deploy: a [`WorkloadSpec`], and two more fields beside its own.
+//! The body of a deploy: the fields of a [`WorkloadSpec`] plus two more.
 //!
-//! It is read and written by hand. With serde's `flatten` an error would name neither its place nor the
-//! fields that there are, and every field would be sent, also to older nodes, which refuse what they do not
-//! know.
+//! Serialization is implemented manually. With serde's `flatten`, errors would include neither the position
+//! nor the expected fields. Every field would also be sent, even to older nodes, which reject unknown fields.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +13,7 @@ use serde::de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, SeqAccess, 
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use shardloom_protocol::workload::WorkloadSpec;
-use shardloom_sharding::canary::Share;
+use shardloom_sharding::canary::CanaryShare;
 
 use crate::spec_fields::SpecFields;
 
@@ -27,7 +26,7 @@ pub struct Manifest {
     pub spec: WorkloadSpec,
     /// Deploy as a canary on this percentage of the shards, such as `5%`.
     #[schemars(with = "Option<String>")]
-    pub canary: Option<Share>,
+    pub canary: Option<CanaryShare>,
     /// The labels that a node must have to own shards.
     pub require_labels: BTreeMap<String, String>,
 }
@@ -36,14 +35,15 @@ const COMPONENT: &str = "component";
 const CANARY: &str = "canary";
 const REQUIRE_LABELS: &str = "require_labels";
 
-/// The names of all its fields, in order.
-static NAMES: LazyLock<Vec<&str>> =
+/// The names of all manifest fields, in order.
+static FIELD_NAMES: LazyLock<Vec<&str>> =
     LazyLock::new(|| SpecFields::names().chain([CANARY, REQUIRE_LABELS]).collect());
 
 impl Serialize for Manifest {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut map = to.serialize_map(None)?;
-        for (name, value) in SpecFields::set(&self.spec, &[COMPONENT, "config", "limits", "grants"]).0 {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        for (name, value) in SpecFields::non_default(&self.spec, &[COMPONENT, "config", "limits", "grants"]).0
+        {
             map.serialize_entry(&name, &value)?;
         }
         if let Some(share) = &self.canary {
@@ -55,8 +55,8 @@ impl Serialize for Manifest {
 }
 
 impl<'de> Deserialize<'de> for Manifest {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Manifest, D::Error> {
-        from.deserialize_struct("Manifest", &NAMES, ManifestVisitor)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Manifest, D::Error> {
+        deserializer.deserialize_struct("Manifest", &FIELD_NAMES, ManifestVisitor)
     }
 }
 
@@ -70,21 +70,21 @@ impl<'de> Visitor<'de> for ManifestVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Manifest, A::Error> {
-        let mut sieve = Sieve { map, seen: Vec::new(), rest: Manifest::default() };
-        let spec = WorkloadSpec::deserialize(MapAccessDeserializer::new(&mut sieve))?;
-        if !sieve.seen.contains(&COMPONENT) {
+        let mut splitter = FieldSplitter { map, seen: Vec::new(), rest: Manifest::default() };
+        let spec = WorkloadSpec::deserialize(MapAccessDeserializer::new(&mut splitter))?;
+        if !splitter.seen.contains(&COMPONENT) {
             return Err(Error::missing_field(COMPONENT));
         }
-        Ok(Manifest { spec, ..sieve.rest })
+        Ok(Manifest { spec, ..splitter.rest })
     }
 
-    /// As every other body, it may be a list of its fields.
+    /// Accepts a sequence of field values, like every other request body.
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Manifest, A::Error> {
         let spec = WorkloadSpec::deserialize(SeqAccessDeserializer::new(&mut list))?;
         if spec == WorkloadSpec::default() {
             return Err(Error::invalid_length(
                 0,
-                &&*format!("struct Manifest with {} elements", NAMES.len()),
+                &&*format!("struct Manifest with {} elements", FIELD_NAMES.len()),
             ));
         }
         let canary = list.next_element()?.flatten();
@@ -92,20 +92,20 @@ impl<'de> Visitor<'de> for ManifestVisitor {
     }
 }
 
-/// Passes the fields of the spec on as they come, keeps the other two, and refuses any else.
-struct Sieve<A> {
+/// Forwards the spec's fields as they arrive, stores the two extra fields, and rejects all others.
+struct FieldSplitter<A> {
     map: A,
     seen: Vec<&'static str>,
     rest: Manifest,
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Sieve<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for FieldSplitter<A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
         while let Some(key) = self.map.next_key::<String>()? {
-            let known = NAMES.iter().find(|name| **name == key);
-            let name = *known.ok_or_else(|| Error::unknown_field(&key, &NAMES))?;
+            let known = FIELD_NAMES.iter().find(|name| **name == key);
+            let name = *known.ok_or_else(|| Error::unknown_field(&key, &FIELD_NAMES))?;
             if self.seen.contains(&name) {
                 return Err(Error::duplicate_field(name));
             }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_set_is_sent_beside_what_the_first_nodes_know() {
+    fn omits_unset_fields_added_later() {
         let text = concat!(
             r#"{"component":"DIGEST","config":{},"limits":{"deadline_ms":5,"memory_bytes":null,"#,
             r#""table_elements":null,"reply_bytes":null,"log_bytes_per_s":null,"key_bytes":null,"#,
@@ -143,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_place() {
-        let refusal = |text| serde_json::from_str::<Manifest>(text).unwrap_err().to_string();
-        let unknown = refusal(r#"{"host": [], "grants": []}"#);
+    fn errors_include_position() {
+        let error = |text| serde_json::from_str::<Manifest>(text).unwrap_err().to_string();
+        let unknown = error(r#"{"host": [], "grants": []}"#);
         assert!(unknown.starts_with("unknown field `host`, expected one of `component`, `shard_function`"));
         assert!(unknown.ends_with("`canary`, `require_labels` at line 1 column 7"), "{unknown}");
-        assert!(refusal(r#"{"timeout_ms": true, "grants": []}"#).ends_with("u32 at line 1 column 19"));
-        assert!(refusal(r#"{"canary": null, "canary": null}"#).starts_with("duplicate field `canary`"));
-        assert!(refusal("{}").starts_with("missing field `component`"));
-        assert!(refusal("[]").starts_with("invalid length 0"));
+        assert!(error(r#"{"timeout_ms": true, "grants": []}"#).ends_with("u32 at line 1 column 19"));
+        assert!(error(r#"{"canary": null, "canary": null}"#).starts_with("duplicate field `canary`"));
+        assert!(error("{}").starts_with("missing field `component`"));
+        assert!(error("[]").starts_with("invalid length 0"));
     }
 }

@@ -1,29 +1,29 @@
-//! Messages: calls that nobody waits for, and that are carried out once.
+//! Messages: one-way calls that are processed exactly once.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
 
 use crate::calls::CallQuery;
-use crate::endpoint::About::Workload;
+use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Content, Endpoint, Verb};
+use crate::string_enum::string_enum;
 use crate::timers::WaitsFor;
-use crate::words::words;
 
-/// Sends a workload a message.
-pub const SEND: Endpoint<CallQuery, (), Sent> = Endpoint::open(
+/// Sends a message to a workload.
+pub const SEND: Endpoint<CallQuery, (), Sent> = Endpoint::public(
     Verb::Post,
     "/v1/send/{workload}/{key}",
     "Send a message for exactly-once processing, and return its ID",
 )
-.takes(Content::Bytes("application/octet-stream"));
-/// Tells what has become of it.
-pub const FATE: Endpoint<FateQuery> = Endpoint::open(
+.with_request_content(Content::Bytes("application/octet-stream"));
+/// Returns the result of a message.
+pub const RESULT: Endpoint<FateQuery> = Endpoint::public(
     Verb::Get,
     "/v1/sent/{workload}/{key}/{id}",
     "Get the reply to a message, or 202 while it is pending",
 )
-.gives(Content::Bytes("application/octet-stream"));
+.with_response_content(Content::Bytes("application/octet-stream"));
 /// Lists the messages for a workload.
 pub const LIST: Endpoint<ListQuery, (), Messages> = Endpoint::new(
     Verb::Get,
@@ -31,14 +31,14 @@ pub const LIST: Endpoint<ListQuery, (), Messages> = Endpoint::new(
     (Admin, Workload),
     "List a workload's incoming messages, ordered by key and number",
 );
-/// Has one carried out again, or removes it.
+/// Retries or deletes a message.
 pub const CHANGE: Endpoint<(), Change, Acted> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/messages",
     (Admin, Workload),
     "Retry or delete a message",
 );
-/// The same for several.
+/// Retries or deletes several messages.
 pub const CHANGE_MANY: Endpoint<(), ManyMessages, MessagesChanged> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/messages/many",
@@ -46,7 +46,8 @@ pub const CHANGE_MANY: Endpoint<(), ManyMessages, MessagesChanged> = Endpoint::n
     "Retry or delete several messages, in the given order",
 );
 
-/// Messages that one request changes at most: each waits for its key's turn, and for a commit.
+/// The maximum number of messages that one request can change. Each change waits in its key's queue and for a
+/// commit.
 pub const CHANGES_MAX: usize = 100;
 
 /// An accepted message.
@@ -151,12 +152,13 @@ pub struct MessagesChanged {
     pub changed: usize,
 }
 
-words! {
-    /// What somebody does to a message.
+string_enum! {
+    /// An operator's action on a message.
     Act {
-        /// It is carried out again: after all others for its key if it was given up, else in its place.
+        /// Retries the message. A dead letter runs after all other messages for its key, and any other
+        /// message keeps its position.
         Run = "run",
-        /// It is removed.
+        /// Deletes the message.
         Drop = "drop",
     }
 }

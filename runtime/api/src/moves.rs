@@ -1,15 +1,15 @@
-//! Moves of data between nodes.
+//! Shard moves between nodes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 use shardloom_sharding::plan::Reason;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::{word_of, words};
+use crate::string_enum::{string_enum, string_newtype};
 
-/// Shows them.
+/// Lists the moves in progress.
 pub const MOVES: Endpoint<(), (), Moves> = Endpoint::new(
     Verb::Get,
     "/v1/moves",
@@ -31,20 +31,20 @@ pub struct Moves {
     pub list: Vec<Move>,
 }
 
-words! {
-    /// What is done for a move.
+string_enum! {
+    /// The phase of a move.
     MoveState {
-        /// A new replica gets the data.
+        /// A new replica is receiving the data.
         Learning = "learning",
-        /// The replicas hold it, and the owner stays.
+        /// The replicas have the data, and the owner does not change.
         Holding = "holding",
-        /// Another owner takes over.
+        /// A new owner is taking over.
         HandingOver = "handing-over",
     }
 }
 
-word_of! {
-    /// Why a shard is to move.
+string_newtype! {
+    /// The reason for a move.
     MoveReason, Reason::NAMES
 }
 

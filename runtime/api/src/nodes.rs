@@ -1,4 +1,4 @@
-//! The members of a cluster, and what an administrator does to them.
+//! Cluster members, and the admin operations on them.
 
 use std::collections::BTreeMap;
 
@@ -6,73 +6,73 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Reader};
 
-use crate::endpoint::About::{Cluster, Shared};
+use crate::endpoint::EndpointScope::{Cluster, Shared};
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::words;
+use crate::string_enum::string_enum;
 
 /// Lists the members.
 pub const NODES: Endpoint<(), (), Vec<Node>> =
     Endpoint::new(Verb::Get, "/v1/nodes", (Reader, Cluster), "List nodes");
-/// Lists their addresses.
+/// Lists the members' addresses.
 pub const ADDRESSES: Endpoint<(), (), Vec<Address>> =
     Endpoint::new(Verb::Get, "/v1/endpoints", (Reader, Shared), "List the addresses of all nodes");
-/// Lets one in that waits, or takes one back that was drained.
+/// Admits a pending node, or reactivates a drained one.
 pub const ADD: Endpoint<(), (), Changed> =
     Endpoint::new(Verb::Post, "/v1/admin/nodes/{id}/add", (Admin, Cluster), "Admit a pending node");
-/// Moves everything off one.
+/// Moves all shards and replicas off a node.
 pub const DRAIN: Endpoint<(), (), Changed> =
     Endpoint::new(Verb::Post, "/v1/admin/nodes/{id}/drain", (Admin, Cluster), "Drain a node");
-/// Removes one for good.
+/// Removes a node permanently.
 pub const REMOVE: Endpoint<Removal, (), Changed> = Endpoint::new(
     Verb::Post,
     "/v1/admin/nodes/{id}/remove",
     (Admin, Cluster),
     "Remove a node from the cluster",
 );
-/// Keeps one from owning shards.
+/// Prevents a node from owning shards.
 pub const QUARANTINE: Endpoint<(), Quarantine, Changed> = Endpoint::new(
     Verb::Post,
     "/v1/admin/nodes/{id}/quarantine",
     (Admin, Cluster),
     "Quarantine a node: it keeps its replicas and its vote, but cannot own shards",
 );
-/// Ends that.
+/// Ends a node's quarantine.
 pub const RELEASE: Endpoint<(), (), Changed> = Endpoint::new(
     Verb::Post,
     "/v1/admin/nodes/{id}/release",
     (Admin, Cluster),
     "Release a node from quarantine",
 );
-/// Has another one lead.
+/// Transfers leadership to another node.
 pub const STEP_DOWN: Endpoint<(), (), SteppedDown> =
     Endpoint::new(Verb::Post, "/v1/admin/step-down", (Admin, Cluster), "Make the leader step down");
 
-words! {
+string_enum! {
     /// The state of a node.
     NodeState {
-        /// It renews its lease.
+        /// The node is renewing its lease.
         Live = "live",
-        /// It does not.
+        /// The node is unreachable: it has stopped renewing its lease.
         Silent = "silent",
-        /// It hands everything over.
+        /// The node is handing over its shards and replicas.
         Draining = "draining",
-        /// It renews its lease, and is to own no shard until it is released.
+        /// The node is renewing its lease, but may not own shards until it is released.
         Quarantined = "quarantined",
-        /// It waits to be let in.
+        /// The node is waiting to be admitted.
         Pending = "pending",
-        /// It is no member any more.
+        /// The node is no longer a member.
         Removed = "removed",
     }
 }
 
-words! {
-    /// What a node is to the control group.
+string_enum! {
+    /// A node's role in the Raft group.
     NodeRole {
-        /// It leads.
+        /// The node leads the group.
         Leader = "leader",
-        /// It votes.
+        /// The node votes.
         Voter = "voter",
-        /// It only follows the log.
+        /// The node replicates the log without voting.
         Learner = "learner",
     }
 }
@@ -116,7 +116,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the node was drained and can be stopped: it owns nothing, holds no copy, and has no vote.
+    /// Returns whether the node is drained and can be stopped: it has no shards, no replicas and no vote.
     pub fn is_drained(&self) -> bool {
         let holds_nothing = self.shards_owned == 0 && self.shards_held == 0 && self.role == NodeRole::Learner;
         self.drained.unwrap_or(self.state == NodeState::Draining && holds_nothing)

@@ -1,10 +1,10 @@
-//! Objects: keys of a workload that keep a state of their own.
+//! Objects: keys of a workload that have their own state.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
 
-use crate::endpoint::About::Workload;
+use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Content, Endpoint, Verb};
 
 /// Lists the objects of a workload.
@@ -14,12 +14,12 @@ pub const LIST: Endpoint<ListQuery, (), Objects> = Endpoint::new(
     (Admin, Workload),
     "List a workload's objects, ordered by key",
 );
-/// Shows what an object keeps.
+/// Lists an object's rows.
 pub const ROWS: Endpoint<RowsQuery, (), Rows> =
     Endpoint::new(Verb::Get, "/v1/workloads/{name}/rows", (Admin, Workload), "List an object's rows");
 
-/// Changes what an object keeps.
-pub const MEND: Endpoint<(), Mend, Mended> = Endpoint::new(
+/// Sets or deletes an object's rows.
+pub const EDIT_ROWS: Endpoint<(), Mend, Mended> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/rows",
     (Admin, Workload),
@@ -32,24 +32,24 @@ pub const ERASE: Endpoint<(), Erase, Erased> = Endpoint::new(
     (Admin, Workload),
     "Erase an object's values, timers, incoming messages and stored replies",
 );
-/// Puts the rows of a backup in the place of what an object keeps.
+/// Replaces an object's state with rows from a backup.
 pub const REPLACE: Endpoint<ObjectQuery, (), Mended> = Endpoint::new(
     Verb::Put,
     "/v1/workloads/{name}/rows",
     (Admin, Workload),
     "Replace the values, timers, messages and idempotency records of one object, atomically",
 )
-.takes(Content::Bytes("application/octet-stream"));
+.with_request_content(Content::Bytes("application/octet-stream"));
 
-/// Puts a question to each object.
-pub const ASK: Endpoint<AskQuery, (), AskLine> = Endpoint::new(
+/// Queries every object.
+pub const QUERY_ALL: Endpoint<AskQuery, (), AskLine> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/ask",
     (Admin, Workload),
     "Query every object in a workload, and return one line per non-empty reply",
 )
-.takes(Content::Bytes("application/octet-stream"))
-.gives(Content::JsonLines);
+.with_request_content(Content::Bytes("application/octet-stream"))
+.with_response_content(Content::JsonLines);
 
 /// A query to run on every object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -96,7 +96,8 @@ pub enum AskLine {
     },
 }
 
-/// Bytes of the rows that replace an object's at most: what a call may write, with room for their keys.
+/// The maximum size of the rows that replace an object's state: a call's write limit plus space for the row
+/// keys.
 pub const REPLACED_BYTES_MAX: usize = 20 << 20;
 
 /// The target object.

@@ -1,4 +1,4 @@
-//! `/v1/openapi.json`: the API described for programs.
+//! Generates `/v1/openapi.json`, the OpenAPI description of the API.
 
 use schemars::generate::SchemaSettings;
 use schemars::transform::{Transform, transform_subschemas};
@@ -6,16 +6,16 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::calls::{CALL, IDEMPOTENCY_HEADER, REPLY_HEADERS, TIMEOUT_HEADER, WEB};
-use crate::endpoint::{Content, Endpoint, Operation, Shape, Verb};
+use crate::endpoint::{Content, Endpoint, Operation, SchemaFn, Verb};
 use crate::events::{EVENTS, LAST_EVENT_ID};
 use crate::problem::{self, Problem};
 
-/// The description itself.
+/// Returns the OpenAPI description.
 pub const OPENAPI: Endpoint<(), (), Map<String, Value>> =
-    Endpoint::open(Verb::Get, "/v1/openapi.json", "Get this OpenAPI description");
+    Endpoint::public(Verb::Get, "/v1/openapi.json", "Get this OpenAPI description");
 
 impl Verb {
-    /// The methods that a description lists, in lower case.
+    /// Returns the lowercase method names to list in the OpenAPI description.
     pub const fn methods(self) -> &'static [&'static str] {
         match self {
             Verb::Get => &["get"],
@@ -27,7 +27,7 @@ impl Verb {
     }
 }
 
-/// The description of these operations, by this version.
+/// Builds the OpenAPI description of `operations` for this software version.
 pub fn description(operations: &[Operation], version: &str) -> Value {
     let mut schemas = Schemas::new();
     let mut paths = Map::new();
@@ -49,8 +49,8 @@ pub fn description(operations: &[Operation], version: &str) -> Value {
     })
 }
 
-/// Makes schemas of types. Those of replies have names, and those of requests stand where they are used: what may be left out of the one is
-/// always there in the other. Words that both use are the same in both.
+/// The schema generators. Response schemas are named and request schemas are inlined, because a field that is
+/// optional in a request is always present in a response. String enums are the same in both.
 struct Schemas {
     replies: SchemaGenerator,
     requests: SchemaGenerator,
@@ -72,16 +72,16 @@ impl Schemas {
 
     fn describe(&mut self, operation: &Operation, method: &str) -> Value {
         let error = json!({ "$ref": "#/components/schemas/Problem" });
-        let mut done = json!({ "description": "Success" });
+        let mut success = json!({ "description": "Success" });
         if let Some(content) = self.reply(operation) {
-            done["content"] = content;
+            success["content"] = content;
         }
         let mut described = json!({
             "operationId": operation_id(operation, method),
             "summary": operation.summary,
             "parameters": self.parameters(operation),
             "responses": {
-                "2XX": done,
+                "2XX": success,
                 "default": { "description": "An error", "content": { problem::MEDIA_TYPE: { "schema": error } } },
             },
         });
@@ -94,9 +94,9 @@ impl Schemas {
             described["responses"]["2XX"]["headers"] = Value::Object(names.into_iter().collect());
         }
         if operation.path == WEB.path {
-            let elsewhere =
+            let redirect =
                 "The workload streams bodies. Resend the request to the shard's owner at `location`";
-            described["responses"]["307"] = json!({ "description": elsewhere });
+            described["responses"]["307"] = json!({ "description": redirect });
         }
         if let Some(role) = operation.role {
             described["security"] = json!([{ "token": [role.name()] }]);
@@ -114,7 +114,7 @@ impl Schemas {
             let schema = self.request(query);
             let required = schema["required"].as_array().cloned().unwrap_or_default();
             for (name, schema) in schema["properties"].as_object().into_iter().flatten() {
-                let required = required.iter().any(|one| one == name);
+                let required = required.iter().any(|field| field == name);
                 parameters
                     .push(json!({ "in": "query", "name": name, "required": required, "schema": schema }));
             }
@@ -131,8 +131,8 @@ impl Schemas {
     }
 
     fn body(&mut self, operation: &Operation) -> Option<Value> {
-        let kind = operation.takes.media_type();
-        match (operation.takes, operation.body) {
+        let kind = operation.request_content.media_type();
+        match (operation.request_content, operation.body) {
             (Content::Bytes(_), _) => {
                 let required = operation.verb == Verb::Put;
                 Some(json!({ "required": required, "content": { kind: { "schema": binary() } } }))
@@ -150,32 +150,32 @@ impl Schemas {
     }
 
     fn reply(&mut self, operation: &Operation) -> Option<Value> {
-        let schema = match (operation.gives, operation.reply) {
+        let schema = match (operation.response_content, operation.reply) {
             (Content::Bytes(_), _) => binary(),
             (_, None) => return None,
             (_, Some(reply)) => reply(&mut self.replies).to_value(),
         };
-        Some(json!({ operation.gives.media_type(): { "schema": schema } }))
+        Some(json!({ operation.response_content.media_type(): { "schema": schema } }))
     }
 
-    /// The schemas that have names.
+    /// Returns the named schemas.
     fn replies(&mut self) -> Map<String, Value> {
         let mut named = self.replies.take_definitions(true);
-        // Words that no reply has stand there for requests.
-        let of_requests =
+        // Add the string enums that only requests use.
+        let request_enums =
             self.requests.definitions().iter().filter(|(_, schema)| schema.get("enum").is_some());
-        let missing = of_requests.filter(|(name, _)| !named.contains_key(*name));
+        let missing = request_enums.filter(|(name, _)| !named.contains_key(*name));
         named.extend(missing.map(|(name, schema)| (name.clone(), schema.clone())).collect::<Vec<_>>());
         named.values_mut().for_each(|schema| {
             if let Ok(schema) = <&mut Schema>::try_from(schema) {
-                Plain.transform(schema);
+                WithoutDefaults.transform(schema);
             }
         });
         named
     }
 
-    fn request(&mut self, shape: Shape) -> Value {
-        let schema = shape(&mut self.requests).to_value();
+    fn request(&mut self, schema_fn: SchemaFn) -> Value {
+        let schema = schema_fn(&mut self.requests).to_value();
         let named = schema["$ref"].as_str().and_then(|name| name.rsplit('/').next());
         let found = named.and_then(|name| self.requests.definitions().get(name).cloned());
         let mut schema = Schema::try_from(found.unwrap_or(schema)).unwrap_or_default();
@@ -184,10 +184,11 @@ impl Schemas {
     }
 }
 
-/// A schema without what its Rust type alone has to say: defaults are for readers of replies of older nodes.
-struct Plain;
+/// Removes defaults from a schema. They exist only so that the Rust types can parse responses from older
+/// nodes.
+struct WithoutDefaults;
 
-impl Transform for Plain {
+impl Transform for WithoutDefaults {
     fn transform(&mut self, schema: &mut Schema) {
         schema.remove("default");
         transform_subschemas(self, schema);
@@ -198,7 +199,7 @@ fn binary() -> Value {
     json!({ "type": "string", "format": "binary" })
 }
 
-/// A name for the function that a generated client calls: `getShardsWhy`.
+/// Returns the function name for generated clients, such as `getShardsWhy`.
 fn operation_id(operation: &Operation, method: &str) -> String {
     let path = operation.path.trim_start_matches("/v1");
     let words = path.split('/').filter(|part| !part.is_empty() && !part.starts_with('{'));
@@ -209,14 +210,14 @@ fn operation_id(operation: &Operation, method: &str) -> String {
         id.push_str(&first.to_uppercase());
         id.push_str(rest);
     }
-    // The one that is about one thing, beside the one that is about all.
+    // Distinguishes the single-item endpoint from the collection endpoint.
     if path.ends_with('}') {
         id.push_str("One");
     }
     id
 }
 
-/// What may be null in a request may as well be left out, which is how it is described.
+/// Describes nullable request fields as optional instead, since null and omission are equivalent.
 struct WithoutNull;
 
 impl Transform for WithoutNull {
@@ -229,13 +230,13 @@ impl Transform for WithoutNull {
             let kind = kind.clone();
             schema.insert("type".into(), kind);
         }
-        let one = schema.get("anyOf").and_then(|all| match all.as_array()?.as_slice() {
-            [one, null] if null["type"] == "null" => one.as_object().cloned(),
+        let non_null = schema.get("anyOf").and_then(|all| match all.as_array()?.as_slice() {
+            [non_null, null] if null["type"] == "null" => non_null.as_object().cloned(),
             _ => None,
         });
-        if let Some(one) = one {
+        if let Some(non_null) = non_null {
             schema.remove("anyOf");
-            one.into_iter().for_each(|(name, value)| drop(schema.insert(name, value)));
+            non_null.into_iter().for_each(|(name, value)| drop(schema.insert(name, value)));
         }
         transform_subschemas(self, schema);
     }
@@ -248,7 +249,7 @@ mod tests {
     use super::*;
     use crate::{nodes, shards, status, workloads};
 
-    fn described() -> Value {
+    fn sample_description() -> Value {
         let operations = [
             status::STATUS.operation(),
             nodes::REMOVE.operation(),
@@ -263,8 +264,8 @@ mod tests {
     }
 
     #[test]
-    fn replies_bodies_and_parameters_are_described_by_their_types() {
-        let api = described();
+    fn schemas_follow_endpoint_types() {
+        let api = sample_description();
         let paths = &api["paths"];
         let status = &paths["/v1/status"]["get"]["responses"]["2XX"]["content"]["application/json"]["schema"];
         assert_eq!(status["$ref"], "#/components/schemas/Status");
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reference_leads_somewhere_and_every_operation_has_a_name_of_its_own() {
+    fn references_resolve_and_ids_are_unique() {
         fn references(value: &Value, found: &mut BTreeSet<String>) {
             match value {
                 Value::Object(fields) => fields.iter().for_each(|(name, value)| match value {
@@ -293,7 +294,7 @@ mod tests {
                 _ => {}
             }
         }
-        let api = described();
+        let api = sample_description();
         let mut found = BTreeSet::new();
         references(&api, &mut found);
         for reference in &found {

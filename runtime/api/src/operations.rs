@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Reader};
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::words;
+use crate::string_enum::string_enum;
 
 const PATH: &str = "/v1/admin/operations";
 
@@ -30,7 +30,7 @@ pub const COMPLETE: Endpoint<(), (), Completed> = Endpoint::new(
 pub const ABORT: Endpoint<(), (), Aborted> =
     Endpoint::new(Verb::Delete, "/v1/admin/operations/{id}", (Admin, Cluster), "Abort an operation");
 
-words! {
+string_enum! {
     /// The type of an operation.
     OperationType {
         /// `shardloom backup`.
@@ -42,18 +42,18 @@ words! {
     }
 }
 
-words! {
+string_enum! {
     /// Whether an operation is running, or why it ended.
     OperationState {
-        /// It has not ended. Its client may have been interrupted.
+        /// The operation has not ended. Its client may have been interrupted.
         Running = "running",
-        /// Its last step was applied.
+        /// The last step was applied.
         Completed = "completed",
-        /// An operator or its client aborted it.
+        /// An operator or the operation's client aborted it.
         Aborted = "aborted",
-        /// It is a backup, and state was deleted or restored while it ran.
+        /// State was deleted or restored while the backup ran.
         Superseded = "superseded",
-        /// It is a backup, and its client stopped renewing it.
+        /// The backup's client stopped renewing it.
         Expired = "expired",
     }
 }
@@ -150,12 +150,10 @@ pub struct Aborted {
 }
 
 impl OperationList {
-    /// The running operations.
     pub fn running(&self) -> impl Iterator<Item = &AdminOperation> {
         self.operations.iter().filter(|operation| operation.state == OperationState::Running)
     }
 
-    /// The operation with this id.
     pub fn get(&self, id: u64) -> Option<&AdminOperation> {
         self.operations.iter().find(|operation| operation.summary.id == id)
     }

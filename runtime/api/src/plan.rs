@@ -1,4 +1,4 @@
-//! Plans: what would move and why, and having that done.
+//! Rebalancing plans: previewing them and applying them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,20 +6,20 @@ use shardloom_control::TokenRole::{Admin, Reader};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::protocol::leader::PlanId;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
 use crate::moves::MoveReason;
+use crate::string_enum::string_enum;
 use crate::weigher::BuiltInWeigher;
-use crate::words::words;
 
-/// Shows what would move.
+/// Previews the moves of a rebalance.
 pub const PLAN: Endpoint<PlanQuery, (), Plan> = Endpoint::new(
     Verb::Get,
     "/v1/admin/plan",
     (Reader, Cluster),
     "Preview rebalancing, optionally with hypothetical nodes or weights",
 );
-/// Has it done.
+/// Applies a plan.
 pub const REBALANCE: Endpoint<(), Order, Ordered> = Endpoint::new(
     Verb::Post,
     "/v1/admin/rebalance",
@@ -42,24 +42,24 @@ pub struct PlanQuery {
     pub built_in: Option<BuiltInWeigher>,
 }
 
-words! {
-    /// Whether shards move by themselves to level the load.
+string_enum! {
+    /// Whether shards move automatically to balance the load.
     Levelling {
-        /// They do.
+        /// Automatic rebalancing is on.
         On = "on",
-        /// They do not.
+        /// Automatic rebalancing is paused.
         Paused = "paused",
     }
 }
 
-words! {
-    /// What a plan supposes that is not so: it cannot be carried out.
+string_enum! {
+    /// A hypothetical change that a plan simulates. Such a plan cannot be applied.
     Supposed {
-        /// Nodes that are not there.
+        /// Nodes that do not exist are added.
         MoreNodes = "more-nodes",
-        /// Nodes that do not drain.
+        /// Nodes that are not draining are drained.
         FewerNodes = "fewer-nodes",
-        /// Other weights.
+        /// Different weights are used.
         OtherWeights = "other-weights",
     }
 }

@@ -1,11 +1,11 @@
-//! The reply to a request that failed, as RFC 9457 has it.
+//! The RFC 9457 error response.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::code::Code;
 
-/// The media type of such a reply.
+/// The media type of an error response.
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
 /// An error response (RFC 9457).
@@ -31,7 +31,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Whether it is of this kind.
+    /// Returns whether the error has this code.
     pub fn is(&self, code: Code) -> bool {
         self.code == code.name()
     }

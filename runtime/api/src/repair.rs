@@ -1,20 +1,20 @@
-//! Shards that have lost too many replicas, and recovering what is left.
+//! Recovery of shards that have lost too many replicas.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Reader};
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
 
-/// Shows them.
+/// Lists damaged shards.
 pub const DAMAGED: Endpoint<(), (), Vec<Damage>> = Endpoint::new(
     Verb::Get,
     "/v1/admin/repair/shards",
     (Reader, Cluster),
     "List shards that have lost too many replicas",
 );
-/// Recovers them.
+/// Recovers damaged shards from their surviving replicas.
 pub const REPAIR: Endpoint<(), Repair, Vec<Damage>> = Endpoint::new(
     Verb::Post,
     "/v1/admin/repair/shards",

@@ -1,4 +1,5 @@
-//! A backup comes back: its client says what was deployed, name by name, then sends the rows of each shard, checks them, and ends it.
+//! Restoring a backup. The client sends each workload's metadata, then sends the rows of each shard, verifies
+//! them, and finishes the restore.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +9,28 @@ use shardloom_control::TokenRole::Admin;
 use shardloom_protocol::digest::Digest;
 
 use crate::backup::Kept;
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Content, Endpoint, Verb};
 use crate::operations::Invocation;
-use crate::words::{described_by, words};
+use crate::string_enum::{impl_enum_schema, string_enum};
 
 const PATH: &str = "/v1/admin/restore";
 
-/// Shows how restores fare.
+/// Returns the status of restores.
 pub const SHOW: Endpoint<(), (), Restores> = Endpoint::new(
     Verb::Get,
     PATH,
     (Admin, Cluster),
     "Get the restore in progress and the last finished restore",
 );
-/// Begins one, or goes on with it.
+/// Starts or resumes a restore.
 pub const BEGIN: Endpoint<(), Begin, Restore> =
     Endpoint::new(Verb::Post, PATH, (Admin, Cluster), "Start or resume a restore");
-/// Gives it up.
-pub const GIVE_UP: Endpoint<(), (), GivenUp> =
+/// Aborts the restore.
+pub const ABORT: Endpoint<(), (), GivenUp> =
     Endpoint::new(Verb::Delete, PATH, (Admin, Cluster), "Abort the restore and delete the restored data");
-/// Says what the backup knows of a name.
-pub const NOTE: Endpoint<Which, Kept, Done> = Endpoint::new(
+/// Uploads a workload's metadata from the backup.
+pub const PUT_METADATA: Endpoint<Which, Kept, Done> = Endpoint::new(
     Verb::Put,
     "/v1/admin/restore/names/{name}",
     (Admin, Cluster),
@@ -42,8 +43,8 @@ pub const ROWS: Endpoint<Step, (), Shard> = Endpoint::new(
     (Admin, Cluster),
     "Write rows from the backup to a shard",
 )
-.takes(Content::Bytes("application/octet-stream"));
-/// Ends it.
+.with_request_content(Content::Bytes("application/octet-stream"));
+/// Finishes the restore.
 pub const END: Endpoint<Which, (), Done> = Endpoint::new(
     Verb::Post,
     "/v1/admin/restore/end",
@@ -118,26 +119,26 @@ pub struct Step {
     pub step: Option<StepName>,
 }
 
-/// What is to be done to a shard.
+/// A step in restoring a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StepName {
-    /// Rows are about to come.
+    /// Prepares the shard for its rows.
     Begin,
-    /// Here are some.
+    /// Writes a batch of rows.
     Rows,
-    /// All have come.
+    /// Marks the shard's rows as complete.
     End,
 }
 
-described_by!(StepName, ["begin", "rows", "end"]);
+impl_enum_schema!(StepName, ["begin", "rows", "end"]);
 
-words! {
-    /// How far the restore of a shard is.
+string_enum! {
+    /// The progress of a shard's restore.
     RestoreStage {
-        /// Rows may come.
+        /// The shard accepts rows.
         Begun = "begun",
-        /// All have come.
+        /// All rows have been written.
         Ended = "ended",
     }
 }

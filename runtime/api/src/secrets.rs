@@ -1,4 +1,4 @@
-//! Secrets of workloads: settings whose values nobody is shown.
+//! Workload secrets: configuration values that are never displayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,16 +7,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Deployer;
 
-use crate::endpoint::About::Workload;
+use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Endpoint, Verb};
-use crate::moment::Since;
+use crate::entry_time::Since;
 
 const PATH: &str = "/v1/workloads/{name}/secrets";
 
-/// Lists them.
+/// Lists a workload's secrets.
 pub const LIST: Endpoint<(), (), Vec<Secret>> =
     Endpoint::new(Verb::Get, PATH, (Deployer, Workload), "List a workload's secrets, without their values");
-/// Sets and removes some.
+/// Sets and removes secrets.
 pub const CHANGE: Endpoint<(), Change, Changed> =
     Endpoint::new(Verb::Post, PATH, (Deployer, Workload), "Set and remove a workload's secrets atomically");
 
@@ -41,7 +41,7 @@ pub struct Change {
     pub remove: BTreeSet<String>,
 }
 
-/// Values end up in no log.
+/// Omits the values, so that they cannot end up in a log.
 impl fmt::Debug for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Change").field("set", &self.set.keys()).field("remove", &self.remove).finish()

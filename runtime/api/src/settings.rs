@@ -1,4 +1,4 @@
-//! What holds for the whole cluster.
+//! Cluster-wide settings.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Reader};
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
 
-/// Shows the settings.
+/// Lists the settings.
 pub const SHOW: Endpoint<(), (), Vec<Setting>> =
     Endpoint::new(Verb::Get, "/v1/admin/settings", (Reader, Cluster), "List cluster settings");
-/// Sets some: all that are named, or none.
+/// Changes settings atomically.
 pub const SET: Endpoint<(), BTreeMap<String, Value>, Vec<Setting>> = Endpoint::new(
     Verb::Put,
     "/v1/admin/settings",

@@ -1,14 +1,14 @@
-//! The shards: who owns them, and how they fare.
+//! Shards, with their owners and status.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::words;
+use crate::string_enum::string_enum;
 
-/// Lists them.
+/// Lists the shards.
 pub const SHARDS: Endpoint<ShardQuery, (), Vec<Shard>> =
     Endpoint::new(Verb::Get, "/v1/shards", (Reader, Cluster), "List shards with their owners and replicas");
 
@@ -20,14 +20,14 @@ pub struct ShardQuery {
     pub busiest: Option<usize>,
 }
 
-words! {
-    /// Whether a shard is served.
+string_enum! {
+    /// A shard's availability.
     ShardState {
-        /// Its owner serves it.
+        /// The owner is serving the shard.
         Served = "served",
-        /// It is being handed over, or its new owner recovers it.
+        /// The shard is being handed over, or its new owner is recovering it.
         Resharding = "resharding",
-        /// It cannot be served.
+        /// The shard cannot be served.
         Unavailable = "unavailable",
     }
 }

@@ -1,4 +1,4 @@
-//! The fields of a [`WorkloadSpec`] as JSON, in their order: deploys and backups leave out what is not set.
+//! The fields of a [`WorkloadSpec`] as ordered JSON, so that deploys and backups can omit unset fields.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use shardloom_protocol::workload::WorkloadSpec;
 
-/// Fields with their names. A [`Value`] would sort them.
+/// Named fields in their original order. A [`Value`] would sort them.
 #[derive(Debug, PartialEq)]
 pub struct SpecFields(pub(crate) Vec<(String, Field)>);
 
@@ -22,8 +22,8 @@ pub(crate) enum Field {
 static DEFAULTS: LazyLock<SpecFields> = LazyLock::new(|| SpecFields::all(&WorkloadSpec::default()));
 
 impl SpecFields {
-    /// Those that are not as by default, and those that are named in `always`.
-    pub fn set(spec: &WorkloadSpec, always: &[&str]) -> SpecFields {
+    /// Returns the fields that differ from their defaults, plus those named in `always`.
+    pub fn non_default(spec: &WorkloadSpec, always: &[&str]) -> SpecFields {
         let mut fields = SpecFields::all(spec);
         fields.0.retain(|field| always.contains(&field.0.as_str()) || !DEFAULTS.0.contains(field));
         fields
@@ -40,20 +40,20 @@ impl SpecFields {
 }
 
 impl Serialize for SpecFields {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_map(self.0.iter().map(|(name, value)| (name, value)))
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
     }
 }
 
 impl<'de> Deserialize<'de> for SpecFields {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<SpecFields, D::Error> {
-        from.deserialize_map(InOrder)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SpecFields, D::Error> {
+        deserializer.deserialize_map(OrderedFieldsVisitor)
     }
 }
 
-struct InOrder;
+struct OrderedFieldsVisitor;
 
-impl<'de> Visitor<'de> for InOrder {
+impl<'de> Visitor<'de> for OrderedFieldsVisitor {
     type Value = SpecFields;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

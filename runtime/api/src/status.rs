@@ -1,32 +1,32 @@
-//! The cluster at a glance.
+//! A summary of the cluster's status.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
 use crate::certificates::Rotation;
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::moment::Since;
+use crate::entry_time::Since;
 use crate::moves::Moves;
 use crate::nodes::Node;
 use crate::operations::OperationSummary;
 use crate::plan::Levelling;
+use crate::string_enum::string_enum;
 use crate::tolerance::FaultTolerance;
-use crate::words::words;
 
-/// Shows it.
+/// Returns the cluster status.
 pub const STATUS: Endpoint<(), (), Status> =
     Endpoint::new(Verb::Get, "/v1/status", (Reader, Cluster), "Get cluster status");
 
-words! {
-    /// How a cluster fares.
+string_enum! {
+    /// The overall health of a cluster.
     Health {
-        /// Nothing is wrong that the node knows of.
+        /// The node knows of no problems.
         Ok = "ok",
         /// All shards are served, but a node is down.
         Degraded = "degraded",
-        /// Calls fail: all of them, or those of some shards.
+        /// Calls are failing, on some or all shards.
         Down = "down",
     }
 }
@@ -120,7 +120,6 @@ pub struct ShardTotals {
 }
 
 impl ShardTotals {
-    /// Whether every shard is served.
     pub fn all_served(&self) -> bool {
         self.total > 0 && self.served == self.total
     }

@@ -1,13 +1,13 @@
-//! Timers: calls that a workload makes to itself later.
+//! Timers: calls that a workload schedules for itself.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Admin, Deployer};
-use shardloom_protocol::waits::Wait;
+use shardloom_protocol::waits::WaitReason;
 
-use crate::endpoint::About::Workload;
+use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Endpoint, Verb};
-use crate::words::{word_of, words};
+use crate::string_enum::{string_enum, string_newtype};
 
 /// Lists the timers of a workload.
 pub const LIST: Endpoint<ListQuery, (), Timers> = Endpoint::new(
@@ -16,7 +16,7 @@ pub const LIST: Endpoint<ListQuery, (), Timers> = Endpoint::new(
     (Admin, Workload),
     "List a workload's timers, ordered by key and name",
 );
-/// Has one fire now, or removes it.
+/// Fires a timer now, or deletes it.
 pub const CHANGE: Endpoint<(), Change, Acted> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/timers",
@@ -30,14 +30,14 @@ pub const CHANGE_MANY: Endpoint<(), ManyTimers, TimersChanged> = Endpoint::new(
     (Admin, Workload),
     "Run or delete several timers, in the given order",
 );
-/// Has them stand still.
+/// Pauses a workload's timers and incoming messages.
 pub const PAUSE: Endpoint<(), (), Acted> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/pause",
     (Deployer, Workload),
     "Pause a workload's timers and incoming messages",
 );
-/// Has them go on.
+/// Resumes a workload's timers and incoming messages.
 pub const RESUME: Endpoint<(), (), Acted> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/resume",
@@ -107,9 +107,9 @@ pub struct Timer {
     pub waits_for: WaitsFor,
 }
 
-word_of! {
-    /// What a timer or a message waits for; the first, where it is several things.
-    WaitsFor, Wait::ALL.map(Wait::name)
+string_newtype! {
+    /// The reason that a timer or message has not run yet. If several apply, the first is reported.
+    WaitsFor, WaitReason::ALL.map(WaitReason::name)
 }
 
 /// A request to run or delete a timer.
@@ -145,12 +145,12 @@ pub struct TimersChanged {
     pub changed: usize,
 }
 
-words! {
-    /// What somebody does to a timer.
+string_enum! {
+    /// An operator's action on a timer.
     Act {
-        /// It fires now.
+        /// Fires the timer now.
         Run = "run",
-        /// It is removed.
+        /// Deletes the timer.
         Drop = "drop",
     }
 }

@@ -81,7 +81,7 @@ fn project(members: &[&Node], replicas: usize) -> Tolerance {
 mod tests {
     use super::*;
 
-    /// One live node per letter, which names its zone. Node ids start at 0.
+    /// Returns one live node per letter, which names its zone. Node IDs start at 0.
     fn nodes(zones: &str) -> Vec<Node> {
         let node = |(id, zone): (usize, char)| Node {
             id: id.to_string(),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn unreachable_and_draining_nodes_do_not_count() {
+    fn ignores_unreachable_and_draining_nodes() {
         let mut nodes = nodes("aaaa");
         for state in [NodeState::Silent, NodeState::Draining] {
             nodes[3].state = state;

@@ -1,13 +1,13 @@
-//! How calls have fared over the last minutes.
+//! Call statistics for the last few minutes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
 
-/// Tells it.
+/// Returns recent call statistics.
 pub const TRAFFIC: Endpoint<TrafficQuery, (), Traffic> = Endpoint::new(
     Verb::Get,
     "/v1/traffic",

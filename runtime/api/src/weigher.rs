@@ -1,4 +1,4 @@
-//! The weigher: what says how heavy shards are.
+//! The weigher, which computes the weight of each shard.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,28 +8,28 @@ use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Deployer, Reader};
 use shardloom_protocol::digest::Digest;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::moment::Entry;
+use crate::entry_time::Entry;
 use crate::restore::Done;
-use crate::words::described_by;
+use crate::string_enum::impl_enum_schema;
 
 const PATH: &str = "/v1/admin/weigher";
 
-/// Shows it.
+/// Returns the configured weigher.
 pub const SHOW: Endpoint<(), (), Weigher> =
     Endpoint::new(Verb::Get, PATH, (Reader, Cluster), "Get the weigher and the result of its last run");
-/// Sets it, and runs it.
+/// Sets the weigher and runs it.
 pub const SET: Endpoint<(), Choice, Run> = Endpoint::new(
     Verb::Post,
     PATH,
     (Deployer, Cluster),
     "Set and run the weigher, given as a `component` digest or a `built_in` name",
 );
-/// Unsets it.
+/// Unsets the weigher.
 pub const UNSET: Endpoint<(), (), Done> =
     Endpoint::new(Verb::Delete, PATH, (Deployer, Cluster), "Unset the weigher and its weights");
-/// Runs it.
+/// Runs the weigher.
 pub const RUN: Endpoint<RunQuery, Choice, Run> = Endpoint::new(
     Verb::Post,
     "/v1/admin/weigher/run",
@@ -41,24 +41,23 @@ pub const RUN: Endpoint<RunQuery, Choice, Run> = Endpoint::new(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BuiltInWeigher {
-    /// Every shard weighs the same.
+    /// Every shard has the same weight.
     Uniform,
-    /// A shard weighs as much as it is used.
+    /// A shard's weight follows its load.
     ByLoad,
 }
 
-described_by!(BuiltInWeigher, BuiltInWeigher::ALL.map(BuiltInWeigher::name));
+impl_enum_schema!(BuiltInWeigher, BuiltInWeigher::ALL.map(BuiltInWeigher::name));
 
-/// There is no built-in weigher of that name.
+/// The name does not match any built-in weigher.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a built-in weigher; use uniform or by-load")]
-pub struct NoBuiltInWeigher(String);
+pub struct ParseWeigherError(String);
 
 impl BuiltInWeigher {
-    /// All of them.
+    /// All built-in weighers.
     pub const ALL: [BuiltInWeigher; 2] = [BuiltInWeigher::Uniform, BuiltInWeigher::ByLoad];
 
-    /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             BuiltInWeigher::Uniform => "uniform",
@@ -74,11 +73,11 @@ impl fmt::Display for BuiltInWeigher {
 }
 
 impl FromStr for BuiltInWeigher {
-    type Err = NoBuiltInWeigher;
+    type Err = ParseWeigherError;
 
-    fn from_str(text: &str) -> Result<BuiltInWeigher, NoBuiltInWeigher> {
+    fn from_str(text: &str) -> Result<BuiltInWeigher, ParseWeigherError> {
         let named = BuiltInWeigher::ALL.into_iter().find(|weigher| weigher.name() == text);
-        named.ok_or_else(|| NoBuiltInWeigher(text.to_owned()))
+        named.ok_or_else(|| ParseWeigherError(text.to_owned()))
     }
 }
 

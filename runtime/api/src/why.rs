@@ -1,17 +1,17 @@
-//! Why a shard is where it is, and why it is not served if it is not.
+//! Explains a shard's placement and, if it is not being served, the cause.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
 
-use crate::endpoint::About::Cluster;
+use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
-use crate::moment::Entry;
+use crate::entry_time::Entry;
 use crate::nodes::NodeState;
 use crate::shards::ShardState;
-use crate::words::words;
+use crate::string_enum::string_enum;
 
-/// Says why.
+/// Explains a shard's placement.
 pub const WHY: Endpoint<(), (), Why> =
     Endpoint::new(Verb::Get, "/v1/shards/{shard}/why", (Reader, Cluster), "Explain a shard's placement");
 
@@ -116,38 +116,38 @@ pub struct Reason {
     pub text: String,
 }
 
-words! {
-    /// Why a shard has changed its owner or replicas.
+string_enum! {
+    /// The reason that a shard's owner or replicas changed.
     ShardReason {
-        /// It had no owner before.
+        /// The shard had no owner before.
         First = "first",
-        /// An operator accepted the loss of data.
+        /// An operator repaired the shard, accepting data loss.
         Repaired = "repaired",
-        /// A node is no member any more.
+        /// A node was removed from the cluster.
         Removed = "removed",
-        /// A node is drained.
+        /// A node was being drained.
         Draining = "draining",
-        /// A node had lost its lease.
+        /// A node lost its lease.
         Silent = "silent",
-        /// A node was about to end.
+        /// A node was about to shut down.
         Leaving = "leaving",
-        /// The disk of a node was full.
+        /// A node's disk was full.
         Full = "full",
-        /// A node came back with another disk.
+        /// A node came back with a different disk.
         NewDisk = "new-disk",
-        /// A node had nothing yet.
+        /// A new node had no shards yet.
         Newcomer = "newcomer",
-        /// It had fewer replicas than are wanted.
+        /// The shard had too few replicas.
         TooFew = "too-few",
-        /// It had more replicas than are wanted.
+        /// The shard had too many replicas.
         TooMany = "too-many",
-        /// Nodes and zones were to carry more evenly.
+        /// The load was rebalanced across nodes and zones.
         Levelled = "levelled",
-        /// Its owner had started again, or the change before had got stuck.
+        /// The owner restarted, or the previous change stalled.
         Anew = "anew",
         /// A node was quarantined.
         Quarantined = "quarantined",
-        /// A node lacked a label that a workload asks for.
+        /// A node lacked a label that a workload requires.
         LabelMissing = "label-missing",
     }
 }

@@ -1,4 +1,4 @@
-//! What is deployed, and changing it.
+//! Listing and deploying workloads.
 
 use std::collections::BTreeMap;
 
@@ -7,52 +7,56 @@ use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::{Deployer, Reader};
 use shardloom_protocol::workload::WorkloadSpec;
 
-use crate::endpoint::{About, Endpoint, Verb};
+use crate::endpoint::{Endpoint, EndpointScope, Verb};
+use crate::entry_time::{CountedSince, Deployed, Since};
 use crate::manifest::Manifest;
-use crate::moment::{CountedSince, Deployed, Since};
-use crate::words::words;
+use crate::string_enum::string_enum;
 
 const PATH: &str = "/v1/workloads/{name}";
 
 /// Lists the workloads.
 pub const LIST: Endpoint<(), (), Vec<Workload>> =
-    Endpoint::new(Verb::Get, "/v1/workloads", (Reader, About::Shared), "List deployed workloads");
-/// Shows one, with its versions.
+    Endpoint::new(Verb::Get, "/v1/workloads", (Reader, EndpointScope::Shared), "List deployed workloads");
+/// Returns a workload with its versions.
 pub const SHOW: Endpoint<(), (), WorkloadDetails> = Endpoint::new(
     Verb::Get,
     PATH,
-    (Reader, About::Workload),
+    (Reader, EndpointScope::Workload),
     "Get a workload's versions and their call statistics",
 );
-/// Deploys one.
-pub const DEPLOY: Endpoint<(), Manifest, Deploy> =
-    Endpoint::new(Verb::Put, PATH, (Deployer, About::Workload), "Deploy a workload on all nodes at once");
-/// Takes one away.
+/// Deploys a workload.
+pub const DEPLOY: Endpoint<(), Manifest, Deploy> = Endpoint::new(
+    Verb::Put,
+    PATH,
+    (Deployer, EndpointScope::Workload),
+    "Deploy a workload on all nodes at once",
+);
+/// Undeploys a workload.
 pub const UNDEPLOY: Endpoint<UndeployQuery, (), Undeployed> = Endpoint::new(
     Verb::Delete,
     PATH,
-    (Deployer, About::Workload),
+    (Deployer, EndpointScope::Workload),
     "Undeploy a workload, and optionally delete its state",
 );
-/// Says how much one keeps.
+/// Returns the size of a workload's state.
 pub const STATE: Endpoint<(), (), State> = Endpoint::new(
     Verb::Get,
     "/v1/workloads/{name}/state",
-    (Reader, About::Workload),
+    (Reader, EndpointScope::Workload),
     "Get the state size of a deployed or undeployed workload",
 );
-/// Puts the canary on all shards.
+/// Promotes the canary to all shards.
 pub const PROMOTE: Endpoint<(), (), VersionChange> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/promote",
-    (Deployer, About::Workload),
+    (Deployer, EndpointScope::Workload),
     "Promote the canary to all shards",
 );
-/// Goes back to an earlier version.
+/// Rolls back to an earlier version.
 pub const ROLL_BACK: Endpoint<RollBackQuery, (), VersionChange> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/rollback",
-    (Deployer, About::Workload),
+    (Deployer, EndpointScope::Workload),
     "Cancel the canary, or roll back to an earlier version",
 );
 
@@ -113,14 +117,14 @@ pub struct WorkloadDetails {
     pub versions: Vec<Version>,
 }
 
-words! {
-    /// Whether a version runs.
+string_enum! {
+    /// The deployment state of a version.
     VersionState {
-        /// It is current.
+        /// The current version.
         Current = "current",
-        /// It runs on some shards.
+        /// The version runs on some shards.
         Canary = "canary",
-        /// A rollback can go to it.
+        /// The version is retained for rollback.
         Kept = "kept",
     }
 }
@@ -199,14 +203,14 @@ pub struct Difference {
     pub after: Option<String>,
 }
 
-words! {
-    /// What becomes of a setting.
+string_enum! {
+    /// The type of change to a deploy option.
     SettingChange {
-        /// It was not set before.
+        /// The option was not set before.
         Added = "added",
-        /// It was set, and is not.
+        /// The option is no longer set.
         Removed = "removed",
-        /// It has another value.
+        /// The option has a different value.
         Changed = "changed",
     }
 }

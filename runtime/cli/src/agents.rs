@@ -1,4 +1,5 @@
-//! How each server is reached: straight, through a proxy, or as this machine's own node; and whose certificates are trusted.
+//! HTTP agents for reaching a server directly, through a proxy, or as the local node, and the certificates
+//! that they trust.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -6,72 +7,73 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
-use shardloom_transport::outside::systems_authorities;
-use shardloom_transport::pem::{missing, tidied};
+use shardloom_transport::outbound::system_ca_certificates;
+use shardloom_transport::pem::{missing_block_message, normalize};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy, ProxyBuilder, ProxyProtocol};
 
 use super::client_error::ClientError;
 
 /// How long to wait for a connection before the next server is tried.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// How long a node on this machine may take to show whether it has a certificate.
-const OWN_LOOK_MAX: Duration = Duration::from_millis(500);
-/// The first byte of an alert of TLS, by which a server answers plain HTTP.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for probing whether the local node uses TLS.
+const TLS_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The first byte of a TLS alert, which a TLS server sends in response to plain HTTP.
 const TLS_ALERT: u8 = 21;
 
-/// The ways to servers; cheap to clone.
+/// The HTTP agents for each kind of server. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Agents {
-    /// Those of `--ca-cert`.
+    /// The certificates from `--ca-cert`.
     trusted: Option<TlsConfig>,
     plain: Agent,
-    /// Made when a server speaks https: to read the system's authorities takes longer than most commands.
-    secured: Arc<OnceLock<[Agent; 2]>>,
-    /// The node of this machine, where nobody has named it.
-    own: Option<(String, Agent)>,
+    /// Created on first use of HTTPS, because loading the system CAs takes longer than most commands.
+    https: Arc<OnceLock<[Agent; 2]>>,
+    /// The local node's URL and agent, if the user did not specify a server.
+    local: Option<(String, Agent)>,
 }
 
 impl Agents {
-    /// Ways that trust the certificates in this PEM file; without one, those that [`systems_trust`] does.
-    pub(super) fn new(trust: Option<&Path>) -> Result<Agents, ClientError> {
-        let trusted = trust.map(trusting).transpose()?;
+    /// Creates agents that trust the certificates in the given PEM file, or [`system_tls_config`] if there is
+    /// none.
+    pub(super) fn new(ca_file: Option<&Path>) -> Result<Agents, ClientError> {
+        let trusted = ca_file.map(tls_config_from_pem).transpose()?;
         Ok(Agents {
             trusted,
             plain: agent(TlsConfig::default(), None),
-            secured: Default::default(),
-            own: None,
+            https: Default::default(),
+            local: None,
         })
     }
 
-    /// Says how the node is named that listens at an address of this machine, and takes whatever certificate it has: that is for
-    /// the names that others know it by, and nothing leaves the machine.
-    pub(super) fn own_node(&mut self, address: SocketAddr) -> String {
+    /// Returns the URL of the node that listens on a local address, and accepts any certificate from it. The
+    /// certificate is issued for the node's external names, and the traffic does not leave the machine.
+    pub(super) fn register_local_node(&mut self, address: SocketAddr) -> String {
         if !speaks_tls(address) {
             return format!("http://{address}");
         }
         let server = format!("https://{address}");
-        self.own =
+        self.local =
             Some((server.clone(), agent(TlsConfig::builder().disable_verification(true).build(), None)));
         server
     }
 
-    /// The way to a server.
-    pub(super) fn to(&self, server: &str) -> &Agent {
-        match &self.own {
-            Some((own, agent)) if own == server => agent,
+    /// Returns the agent to use for `server`.
+    pub(super) fn for_server(&self, server: &str) -> &Agent {
+        match &self.local {
+            Some((local, agent)) if local == server => agent,
             _ if !server.starts_with("https://") => &self.plain,
             _ => {
-                let trusted = || self.trusted.clone().unwrap_or_else(systems_trust);
-                let made = || [agent(trusted(), None), agent(trusted(), proxy())];
-                &self.secured.get_or_init(made)[usize::from(!is_here(server))]
+                let trusted = || self.trusted.clone().unwrap_or_else(system_tls_config);
+                let build = || [agent(trusted(), None), agent(trusted(), proxy())];
+                &self.https.get_or_init(build)[usize::from(!is_loopback(server))]
             }
         }
     }
 }
 
-/// Whether a server is on this machine, by its name.
-pub(super) fn is_here(server: &str) -> bool {
+/// Returns whether the server's URL names this machine.
+pub(super) fn is_loopback(server: &str) -> bool {
     let authority = server.split_once("://").map_or(server, |(_, rest)| rest);
     let authority = authority.split('/').next().unwrap_or_default();
     let host = match authority.rsplit_once(':') {
@@ -88,28 +90,29 @@ fn agent(tls: TlsConfig, proxy: Option<Proxy>) -> Agent {
         .max_redirects(0)
         .proxy(proxy)
         .tls_config(tls)
-        .timeout_connect(Some(CONNECT_MAX))
+        .timeout_connect(Some(CONNECT_TIMEOUT))
         .user_agent(concat!("shardloom/", env!("CARGO_PKG_VERSION")));
     config.build().new_agent()
 }
 
-/// The proxy that `HTTPS_PROXY` names, with the exceptions of `NO_PROXY`. Plain HTTP goes through none: it would read the token.
+/// Returns the proxy from `HTTPS_PROXY`, with the exceptions in `NO_PROXY`. Plain HTTP is never proxied,
+/// because the proxy could read the token.
 fn proxy() -> Option<Proxy> {
-    let set = |name: &str| {
+    let env_var = |name: &str| {
         [name, &name.to_lowercase()]
             .iter()
             .find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()))
     };
-    // The library's own way to read them would prefer `ALL_PROXY`.
-    let named = Proxy::new(&set("HTTPS_PROXY")?).ok()?;
-    if !matches!(named.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
+    // ureq's own lookup would prefer `ALL_PROXY`.
+    let configured = Proxy::new(&env_var("HTTPS_PROXY")?).ok()?;
+    if !matches!(configured.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
         return None;
     }
-    let mut proxy = Proxy::builder(named.protocol()).host(named.host()).port(named.port());
-    if let Some(user) = named.username() {
-        proxy = proxy.username(user).password(named.password().unwrap_or_default());
+    let mut proxy = Proxy::builder(configured.protocol()).host(configured.host()).port(configured.port());
+    if let Some(user) = configured.username() {
+        proxy = proxy.username(user).password(configured.password().unwrap_or_default());
     }
-    let exceptions = set("NO_PROXY").unwrap_or_default();
+    let exceptions = env_var("NO_PROXY").unwrap_or_default();
     exceptions
         .split(',')
         .map(str::trim)
@@ -121,8 +124,8 @@ fn proxy() -> Option<Proxy> {
 
 fn speaks_tls(address: SocketAddr) -> bool {
     let first_byte = || {
-        let mut stream = TcpStream::connect_timeout(&address, OWN_LOOK_MAX)?;
-        stream.set_read_timeout(Some(OWN_LOOK_MAX))?;
+        let mut stream = TcpStream::connect_timeout(&address, TLS_PROBE_TIMEOUT)?;
+        stream.set_read_timeout(Some(TLS_PROBE_TIMEOUT))?;
         stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n")?;
         let mut first = [0];
         stream.read_exact(&mut first).map(|()| first[0])
@@ -130,10 +133,10 @@ fn speaks_tls(address: SocketAddr) -> bool {
     first_byte().is_ok_and(|byte| byte == TLS_ALERT)
 }
 
-/// Trust in the authorities of this system; where it has none, in those that browsers trust.
-pub fn systems_trust() -> TlsConfig {
+/// Returns a TLS config that trusts the system CAs, or the CAs that browsers trust if the system has none.
+pub fn system_tls_config() -> TlsConfig {
     static AUTHORITIES: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
-        systems_authorities().iter().map(|der| Certificate::from_der(der).to_owned()).collect()
+        system_ca_certificates().iter().map(|der| Certificate::from_der(der).to_owned()).collect()
     });
     match AUTHORITIES.is_empty() {
         true => TlsConfig::default(),
@@ -141,11 +144,11 @@ pub fn systems_trust() -> TlsConfig {
     }
 }
 
-/// Trust in the certificates of one PEM file, and in no others.
-fn trusting(path: &Path) -> Result<TlsConfig, ClientError> {
+/// Returns a TLS config that trusts only the certificates in a PEM file.
+fn tls_config_from_pem(path: &Path) -> Result<TlsConfig, ClientError> {
     let failed = |reason: String| ClientError::Trust { path: path.display().to_string(), reason };
     let pem = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-    let certificates: Vec<Certificate<'static>> = ureq::tls::parse_pem(&tidied(&pem))
+    let certificates: Vec<Certificate<'static>> = ureq::tls::parse_pem(&normalize(&pem))
         .filter_map(|item| match item {
             Ok(PemItem::Certificate(certificate)) => Some(Ok(certificate)),
             Ok(_) => None,
@@ -155,7 +158,7 @@ fn trusting(path: &Path) -> Result<TlsConfig, ClientError> {
         })
         .collect::<Result<_, _>>()?;
     if certificates.is_empty() {
-        return Err(failed(missing(&pem, "certificate")));
+        return Err(failed(missing_block_message(&pem, "certificate")));
     }
     Ok(TlsConfig::builder().root_certs(RootCerts::new_with_certs(&certificates)).build())
 }

@@ -1,9 +1,9 @@
-//! `shardloom audit`: who changed what, when, and what came of it.
+//! `shardloom audit`: shows the audit log.
 
 use clap::Args;
 use shardloom_api::audit::{AUDIT, AuditQuery};
 
-use super::client::QUICK;
+use super::client::SHORT_TIMEOUT;
 use super::global::Global;
 use super::table::{Align, Table};
 
@@ -27,7 +27,7 @@ pub struct Audit {
 impl Audit {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let query = AuditQuery { since: self.since, tail: Some(self.tail as usize) };
-        let audit = global.client()?.ask(&AUDIT, "", &query, &(), QUICK)?;
+        let audit = global.client()?.request(&AUDIT, "", &query, &(), SHORT_TIMEOUT)?;
         global.output().print(&audit.json, || {
             let mut table = Table::new(&[
                 ("INDEX", Align::Right),

@@ -1,4 +1,4 @@
-//! `shardloom backup`: everything that a cluster keeps, into a directory, while it serves.
+//! `shardloom backup`: saves a running cluster's data to a directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,21 +15,21 @@ use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
 use shardloom_api::{Code, restore, secrets, settings, weigher};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 
 use super::backup_dir::BackupDir;
-use super::client::{Client, ClientError, QUICK, SLOW};
+use super::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::global::Global;
-use super::manifest::{FileEntry, Manifest, ShardEntry, WorkloadEntry};
-use super::shard_work::{PART_SILENCE_MAX, each_shard, tried};
-use super::to_objects_plan::Plan;
+use super::manifest::{BackupManifest, FileEntry, ShardEntry, WorkloadEntry};
+use super::shard_work::{PART_IDLE_TIMEOUT, map_shards, with_retry};
+use super::to_objects_plan::ConversionPlan;
 use super::{backup_messages, bars, contents, operation_client, progress};
 
-/// How often all shards are saved at most, where somebody deletes state each time.
-const ROUNDS_MAX: usize = 5;
+/// The maximum number of attempts to save all shards, if state is deleted during each one.
+const ATTEMPTS_MAX: usize = 5;
 
-/// How often messages are asked to be kept: much more often than they are let go.
-const RETAINED_AGAIN: Duration = Duration::from_secs(60);
+/// The interval for renewing message retention. Much shorter than the retention period.
+const RETAIN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Back up a running cluster to a directory.
 ///
@@ -55,13 +55,13 @@ pub struct Backup {
 impl Backup {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        // Before anything is written: a backup of half a restore would be none.
-        names(&client)?;
+        // Fail before writing anything if a restore is in progress: a backup of a partial restore is useless.
+        workload_metadata(&client)?;
         self.write(global, &client, &BackupDir::create(&self.directory)?)
     }
 
     fn write(&self, global: &Global, client: &Client, directory: &BackupDir) -> anyhow::Result<()> {
-        let manifest = make(client, directory, BTreeMap::new())?;
+        let manifest = write_backup(client, directory, BTreeMap::new())?;
         let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
         let reply = json!({
             "directory": self.directory.display().to_string(),
@@ -87,35 +87,36 @@ impl Backup {
 /// Replaces the interrupted backup `operation` with a new one in the same directory. No shard is reused,
 /// because a backup must contain every write that was acknowledged before it started.
 pub(super) fn resume(global: &Global, client: &Client, operation: u64, path: &Path) -> anyhow::Result<()> {
-    let (directory, shown) = (BackupDir::lock(path)?, path.display());
-    ensure!(Plan::read(path).is_none(), "this backup is a step of `to-objects`: resume that operation");
-    ensure!(directory.is_unfinished(), "{shown} does not contain an interrupted backup");
+    let (directory, display_path) = (BackupDir::lock(path)?, path.display());
+    ensure!(
+        ConversionPlan::read(path).is_none(),
+        "this backup is a step of `to-objects`: resume that operation"
+    );
+    ensure!(directory.is_unfinished(), "{display_path} does not contain an interrupted backup");
     operation_client::abort(client, operation)?;
     Backup { directory: path.to_owned() }.write(global, client, &directory)
 }
 
-/// Makes a backup. `known` stands in it for what the cluster knows of these names.
-///
-/// # Errors
-/// The directory holds no backup then.
-pub(super) fn make(
+/// Writes a backup. The entries in `overrides` replace the cluster's metadata for those workloads. On
+/// failure, the directory does not contain a valid backup.
+pub(super) fn write_backup(
     client: &Client,
     directory: &BackupDir,
-    known: BTreeMap<String, KeptName>,
-) -> anyhow::Result<Manifest> {
+    overrides: BTreeMap<String, SavedName>,
+) -> anyhow::Result<BackupManifest> {
     let status = client.read(&STATUS)?.value;
     ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let mut manifest = Manifest::begin(status.cluster_id, status.shard_count, now);
-    let this = BackupQuery { backup: getrandom::u64().ok() };
-    let saved = states(client, directory, status.shard_count, &this);
-    // If this fails, as with older nodes, messages are let go of a quarter of an hour later.
-    let _ = client.ask(&RELEASE, "", &this, &(), QUICK);
+    let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
+    let query = BackupQuery { backup: getrandom::u64().ok() };
+    let saved = save_shards(client, directory, status.shard_count, &query);
+    // If this fails, as it does with older nodes, the messages are released after 15 minutes.
+    let _ = client.request(&RELEASE, "", &query, &(), SHORT_TIMEOUT);
     let (shards, mut names) = saved?;
-    names.extend(known);
+    names.extend(overrides);
     manifest.shards = backup_messages::remove_delivered(directory, &shards)?;
-    manifest.secrets = secrets_of(client, names.keys())?;
-    manifest.keep(names);
+    manifest.secrets = secret_names(client, names.keys())?;
+    manifest.add_workloads(names);
     (manifest.weigher, manifest.built_in_weigher) = weigher(client)?;
     manifest.settings = settings(client)?;
     save_components(client, directory, &mut manifest)?;
@@ -123,15 +124,15 @@ pub(super) fn make(
     Ok(manifest)
 }
 
-/// The names of the secrets of workloads; none where the nodes are too old to have any.
-fn secrets_of<'a>(
+/// Returns the names of each workload's secrets. Empty if the nodes are too old to support secrets.
+fn secret_names<'a>(
     client: &Client,
     workloads: impl Iterator<Item = &'a String>,
 ) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
     let mut all = BTreeMap::new();
     for workload in workloads {
-        let found = match client.read_of(&secrets::LIST, workload) {
-            Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => break,
+        let found = match client.read_resource(&secrets::LIST, workload) {
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => break,
             found => found?.value,
         };
         if !found.is_empty() {
@@ -141,34 +142,34 @@ fn secrets_of<'a>(
     Ok(all)
 }
 
-/// Saves all shards, and what the cluster knows of names then. Where somebody deletes state meanwhile, it
-/// begins again: a shard that was saved before would bring it back, under whatever has the name by then.
-fn states(
+/// Saves all shards, then reads the workload metadata. Starts over if state is deleted in the meantime,
+/// because a shard saved earlier would bring that state back for whichever workload then has the name.
+fn save_shards(
     client: &Client,
     directory: &BackupDir,
     shards: u32,
-    this: &BackupQuery,
-) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, KeptName>)> {
-    for _ in 0..ROUNDS_MAX {
+    query: &BackupQuery,
+) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, SavedName>)> {
+    for _ in 0..ATTEMPTS_MAX {
         let retained = Mutex::new(Instant::now());
-        let guard = Guard::start(client, directory, this)?;
+        let guard = ConsistencyGuard::start(client, directory, query)?;
         let bar = progress::count("shards saved", u64::from(shards));
-        let saved = each_shard(0..shards, |shard| {
+        let saved = map_shards(0..shards, |shard| {
             {
                 let mut since = retained.lock().unwrap_or_else(PoisonError::into_inner);
-                if since.elapsed() > RETAINED_AGAIN {
-                    *since = retain(client, this)?;
+                if since.elapsed() > RETAIN_INTERVAL {
+                    *since = retain(client, query)?;
                 }
             }
-            let entry = save(client, directory, shard)?;
+            let entry = save_shard(client, directory, shard)?;
             bar.inc(1);
             Ok(entry)
         });
         bar.finish_and_clear();
-        // After the shards: a component must be able to read the state of its predecessors, not of its
-        // successors.
-        let read = saved.and_then(|saved| Ok((saved, names(client)?)));
-        if let (Err(_), Guard::Operation(id)) = (&read, &guard) {
+        // Read the metadata after the shards: a component must be able to read state written by earlier
+        // versions, but not by later ones.
+        let read = saved.and_then(|saved| Ok((saved, workload_metadata(client)?)));
+        if let (Err(_), ConsistencyGuard::Operation(id)) = (&read, &guard) {
             // This only records the failure. If it fails too, the operation expires.
             let _ = operation_client::abort(client, *id);
         }
@@ -176,48 +177,52 @@ fn states(
         if guard.finish(client)? {
             return Ok((saved, names));
         }
-        bars::say_above(
+        bars::print_above(
             "shardloom: state was deleted or restored, or the backup expired: starting over".into(),
         );
     }
     bail!(
-        "backup failed after {ROUNDS_MAX} attempts because state was deleted during each one; retry when \
+        "backup failed after {ATTEMPTS_MAX} attempts because state was deleted during each one; retry when \
          `shardloom undeploy --delete-state` is not running"
     )
 }
 
 /// Detects a deletion or a restore while the shards are read.
-enum Guard {
+enum ConsistencyGuard {
     /// The cluster ends this operation if one happens.
     Operation(u64),
-    /// Below format level 10, the client compares.
-    Generation(Generation),
+    /// Below format level 10, the client compares generations itself.
+    Generation(StateGeneration),
 }
 
-impl Guard {
-    /// Starts to retain messages. Fails during a restore.
-    fn start(client: &Client, directory: &BackupDir, this: &BackupQuery) -> anyhow::Result<Guard> {
+impl ConsistencyGuard {
+    /// Starts retaining messages. Fails during a restore.
+    fn start(
+        client: &Client,
+        directory: &BackupDir,
+        query: &BackupQuery,
+    ) -> anyhow::Result<ConsistencyGuard> {
         let invocation =
             operation_client::invocation(&operation_client::list(client)?, directory.path(), Vec::new());
-        if let (Some(invocation), Some(token)) = (invocation, this.backup) {
+        if let (Some(invocation), Some(token)) = (invocation, query.backup) {
             let request = StartOperation { kind: OperationType::Backup, token, workload: None, invocation };
-            return operation_client::start(client, &request).map(Guard::Operation);
+            return operation_client::start(client, &request).map(ConsistencyGuard::Operation);
         }
-        let generation = Generation::read(client)?;
-        retain(client, this)?;
+        let generation = StateGeneration::read(client)?;
+        retain(client, query)?;
         // A restore that began before `generation` was read would not change it.
-        names(client)?;
-        Ok(Guard::Generation(generation))
+        workload_metadata(client)?;
+        Ok(ConsistencyGuard::Generation(generation))
     }
 
     /// Returns false if the shards must be read again.
     fn finish(self, client: &Client) -> anyhow::Result<bool> {
         let id = match self {
-            Guard::Generation(before) => return Ok(Generation::read(client)? == before),
-            Guard::Operation(id) => id,
+            ConsistencyGuard::Generation(before) => return Ok(StateGeneration::read(client)? == before),
+            ConsistencyGuard::Operation(id) => id,
         };
-        let complete = || Ok(client.ask(&COMPLETE, &id.to_string(), &(), &(), SLOW)?);
-        let Err(error) = tried("completing the backup", complete) else { return Ok(true) };
+        let complete = || Ok(client.request(&COMPLETE, &id.to_string(), &(), &(), LONG_TIMEOUT)?);
+        let Err(error) = with_retry("completing the backup", complete) else { return Ok(true) };
         match operation_client::list(client)?.get(id).map(|operation| operation.state) {
             Some(OperationState::Superseded | OperationState::Expired) => Ok(false),
             _ => Err(error),
@@ -227,92 +232,99 @@ impl Guard {
 
 /// Changes whenever the state of a workload is deleted or replaced by a restore.
 #[derive(PartialEq)]
-struct Generation {
+struct StateGeneration {
     deletions: BTreeMap<String, u64>,
     /// A restore of the whole cluster deletes nothing, so it is tracked separately.
     last_restore: Option<restore::Restore>,
 }
 
-impl Generation {
-    fn read(client: &Client) -> anyhow::Result<Generation> {
+impl StateGeneration {
+    fn read(client: &Client) -> anyhow::Result<StateGeneration> {
         let last_restore = match client.read(&restore::SHOW) {
-            Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => None,
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => None,
             restores => restores?.value.ended,
         };
-        Ok(Generation { deletions: deletions(client)?, last_restore })
+        Ok(StateGeneration { deletions: deletions(client)?, last_restore })
     }
 }
 
-/// Whose state was deleted, and when; nothing where the nodes are too old to tell.
+/// Returns the workloads whose state was deleted, and when. Empty if the nodes are too old to report it.
 fn deletions(client: &Client) -> anyhow::Result<BTreeMap<String, u64>> {
     match client.read(&DELETIONS) {
-        Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(BTreeMap::new()),
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(BTreeMap::new()),
         deletions => Ok(deletions?.value),
     }
 }
 
-/// Has senders keep messages that have arrived: a shard that was saved before has not got them. Says since when they do.
-fn retain(client: &Client, this: &BackupQuery) -> anyhow::Result<Instant> {
+/// Makes senders retain delivered messages, which shards saved earlier do not contain. Returns the start of
+/// the retention period.
+fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<Instant> {
     let since = Instant::now();
-    match client.ask(&RETAIN, "", this, &(), SLOW) {
-        Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {}
+    match client.request(&RETAIN, "", query, &(), LONG_TIMEOUT) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
         retained => drop(retained?),
     }
     Ok(since)
 }
 
-fn save(client: &Client, directory: &BackupDir, shard: u32) -> anyhow::Result<ShardEntry> {
-    let (file, (header, contents)) = tried(&format!("shard {shard}"), || {
+fn save_shard(client: &Client, directory: &BackupDir, shard: u32) -> anyhow::Result<ShardEntry> {
+    let (file, (header, contents)) = with_retry(&format!("shard {shard}"), || {
         directory.write(BackupDir::shard_file(shard), |file| contents::read(client, shard, file))
     })?;
     let (stamp, position) = (header.tail.stamp.0, header.tail.position.0);
     Ok(ShardEntry { shard, file, rows: contents.rows, stamp, position })
 }
 
-/// What the cluster knows of the names of workloads.
-fn names(client: &Client) -> anyhow::Result<BTreeMap<String, KeptName>> {
+/// Returns the cluster's metadata for each workload name.
+fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedName>> {
     match client.read(&NAMES) {
-        Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => names_of_old(client),
-        names => Ok(names?.value.into_iter().map(|(name, kept)| (name, kept.0)).collect()),
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
+            legacy_workload_metadata(client)
+        }
+        names => Ok(names?.value.into_iter().map(|(name, saved)| (name, saved.0)).collect()),
     }
 }
 
-/// The same of nodes that do not tell all of it: what is deployed, as it stands.
-fn names_of_old(client: &Client) -> anyhow::Result<BTreeMap<String, KeptName>> {
-    let kept = client.read(&LIST)?.value.into_iter().map(|workload| {
+/// Fallback for older nodes, which report only the currently deployed workloads.
+fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedName>> {
+    let saved = client.read(&LIST)?.value.into_iter().map(|workload| {
         let Workload { name, version, spec, require_labels, .. } = workload;
-        let mut kept = WorkloadEntry { name: name.clone(), version, spec, kept: None }.whole();
-        kept.require_labels = require_labels.unwrap_or_default();
-        (name, KeptName::Deployed(kept))
+        let mut saved = WorkloadEntry { name: name.clone(), version, spec, kept: None }.to_saved();
+        saved.require_labels = require_labels.unwrap_or_default();
+        (name, SavedName::Deployed(saved))
     });
-    Ok(kept.collect())
+    Ok(saved.collect())
 }
 
-/// The weigher, by its digest or by its name.
+/// Returns the weigher's digest or built-in name.
 fn weigher(client: &Client) -> anyhow::Result<(Option<Digest>, Option<String>)> {
     let weigher = client.read(&weigher::SHOW)?.value;
     Ok((weigher.component.map(|component| component.parse()).transpose()?, weigher.built_in))
 }
 
-/// The settings that are others than by default.
+/// Returns the settings that differ from their defaults.
 fn settings(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
     let settings = client.read(&settings::SHOW)?.value;
     let set = settings.into_iter().filter(|setting| setting.text != setting.default_text);
     Ok(set.map(|setting| (setting.name, setting.text)).collect())
 }
 
-fn save_components(client: &Client, directory: &BackupDir, manifest: &mut Manifest) -> anyhow::Result<()> {
-    let (needed, of_use) = (manifest.needed(), manifest.of_use());
-    let bar = progress::count("components saved", (needed.len() + of_use.len()) as u64);
+fn save_components(
+    client: &Client,
+    directory: &BackupDir,
+    manifest: &mut BackupManifest,
+) -> anyhow::Result<()> {
+    let (needed, optional) = (manifest.required_components(), manifest.optional_components());
+    let bar = progress::count("components saved", (needed.len() + optional.len()) as u64);
     for component in needed {
         manifest.components.push(save_component(client, directory, component)?);
         bar.inc(1);
     }
-    for component in of_use {
+    for component in optional {
         match save_component(client, directory, component) {
             Ok(saved) => manifest.components.push(saved),
-            // Nothing that is deployed needs it, so the nodes may have removed it.
-            Err(error) if is_gone(&error) => directory.remove(&BackupDir::component_file(&component))?,
+            // No deployed workload needs this component, so the nodes may have removed it.
+            Err(error) if is_not_found(&error) => directory.remove(&BackupDir::component_file(&component))?,
             Err(error) => return Err(error),
         }
         bar.inc(1);
@@ -321,15 +333,15 @@ fn save_components(client: &Client, directory: &BackupDir, manifest: &mut Manife
     Ok(())
 }
 
-fn is_gone(error: &anyhow::Error) -> bool {
-    let refused = error.downcast_ref::<ClientError>();
-    matches!(refused, Some(ClientError::Refused { problem, .. }) if problem.is(Code::NotFound))
+fn is_not_found(error: &anyhow::Error) -> bool {
+    let client_error = error.downcast_ref::<ClientError>();
+    matches!(client_error, Some(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound))
 }
 
 fn save_component(client: &Client, directory: &BackupDir, component: Digest) -> anyhow::Result<FileEntry> {
     let path = DOWNLOAD.target(&component.to_string(), &());
     let (entry, ()) = directory.write(BackupDir::component_file(&component), |file| {
-        client.download(&path, PART_SILENCE_MAX, file).with_context(|| format!("component {component}"))
+        client.download(&path, PART_IDLE_TIMEOUT, file).with_context(|| format!("component {component}"))
     })?;
     ensure!(entry.sha256 == component, "the download of component {component} does not match its digest");
     Ok(entry)

@@ -1,12 +1,12 @@
-//! The directory of a backup: what is in it, how it is written, how it is checked.
+//! The layout of a backup directory, and how it is written and verified.
 //!
 //! ```text
-//! manifest.json              what is here and whose it was; written last, so that a backup without it is none
-//! components/SHA256.wasm     each component that a workload consists of
-//! shards/00042.state         the state of shard 42, as `shardloom_protocol::shard_file` draws it
+//! manifest.json              contents and source cluster; written last, so it marks a complete backup
+//! components/SHA256.wasm     each component used by a workload
+//! shards/00042.state         the state of shard 42, in the `shardloom_protocol::shard_file` format
 //! ```
 //!
-//! States and configurations hold the secrets of workloads: all of it is for its owner's eyes only.
+//! State and configuration contain workload secrets, so only the owner can read the directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, BufReader, Read, Write};
@@ -19,18 +19,17 @@ use sha2::{Digest as _, Sha256};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFileHeader, ShardFilePart, StateRow};
 
-use super::manifest::{FORMAT, FileEntry, Manifest, ShardEntry};
+use super::manifest::{BackupManifest, FORMAT, FileEntry, ShardEntry};
 
 const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
-/// Bytes that are read from a file at once.
+/// The read buffer size.
 const READ_BYTES: usize = 64 << 10;
-/// Directories that only their owner may look into.
+/// Owner-only access to directories.
 const DIRECTORY_MODE: u32 = 0o700;
-/// Files that only their owner may read.
+/// Owner-only access to files.
 const FILE_MODE: u32 = 0o600;
 
-/// A backup's directory.
 #[derive(Debug)]
 pub(super) struct BackupDir {
     path: PathBuf,
@@ -39,54 +38,48 @@ pub(super) struct BackupDir {
 }
 
 impl BackupDir {
-    /// Makes the directory for a new backup.
-    ///
-    /// # Errors
-    /// There is something in it.
+    /// Creates the directory for a new backup. Fails if it exists and is not empty.
     pub(super) fn create(path: &Path) -> anyhow::Result<BackupDir> {
-        let shown = path.display();
+        let display_path = path.display();
         DirBuilder::new()
             .recursive(true)
             .mode(DIRECTORY_MODE)
             .create(path)
-            .with_context(|| shown.to_string())?;
+            .with_context(|| display_path.to_string())?;
         let directory = BackupDir::lock(path)?;
         ensure!(
             !directory.is_unfinished(),
-            "{shown} is not empty: it contains an incomplete backup. Use a new directory, or resume the \
+            "{display_path} is not empty: it contains an incomplete backup. Use a new directory, or resume the \
              backup if `shardloom operations` lists it as running"
         );
-        let is_empty = fs::read_dir(path).with_context(|| shown.to_string())?.next().is_none();
-        ensure!(is_empty, "{shown} is not empty; use a new directory for each backup");
+        let is_empty = fs::read_dir(path).with_context(|| display_path.to_string())?.next().is_none();
+        ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
         for part in ["shards", "components"] {
             let mut builder = DirBuilder::new();
-            let made = builder.recursive(true).mode(DIRECTORY_MODE).create(path.join(part));
-            made.with_context(|| shown.to_string())?;
+            let created = builder.recursive(true).mode(DIRECTORY_MODE).create(path.join(part));
+            created.with_context(|| display_path.to_string())?;
         }
-        // One that was there may be another user's, or on a file system without modes: what is in it is
-        // closed all the same.
+        // An existing directory may belong to another user, or be on a file system without permissions. Its
+        // contents are protected either way.
         let _ = fs::set_permissions(path, Permissions::from_mode(DIRECTORY_MODE));
         Ok(directory)
     }
 
-    /// The path that the user named.
+    /// Returns the path as the user specified it.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Locks an existing directory for writing.
-    ///
-    /// # Errors
-    /// Another command is writing to it.
+    /// Locks an existing directory for writing. Fails if another command is writing to it.
     pub(super) fn lock(path: &Path) -> anyhow::Result<BackupDir> {
         let lock = File::open(path).with_context(|| path.display().to_string())?;
         // Other errors mean that the file system has no locks.
-        let is_taken = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
-        ensure!(!is_taken, "another command is writing to {}", path.display());
+        let is_locked = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
+        ensure!(!is_locked, "another command is writing to {}", path.display());
         Ok(BackupDir { path: path.to_owned(), lock: Some(lock) })
     }
 
-    /// Whether a backup was started here and not finished.
+    /// Returns whether a backup was started here and not finished.
     pub(super) fn is_unfinished(&self) -> bool {
         self.path.join("shards").is_dir() && !self.path.join(MANIFEST).exists()
     }
@@ -98,11 +91,9 @@ impl BackupDir {
         }
     }
 
-    /// Opens a backup, and reads what is to be in it; names the backup by the digest of that.
-    ///
-    /// # Errors
-    /// It is no whole backup, or of a newer format.
-    pub(super) fn open(path: &Path) -> anyhow::Result<(BackupDir, Manifest, Digest)> {
+    /// Opens a backup and returns its manifest and the manifest's digest, which identifies the backup. Fails
+    /// if the backup is incomplete or has a newer format.
+    pub(super) fn open(path: &Path) -> anyhow::Result<(BackupDir, BackupManifest, Digest)> {
         ensure!(
             path.is_dir(),
             "{} is not a readable directory; specify a directory written by `shardloom backup`",
@@ -120,70 +111,61 @@ impl BackupDir {
             ),
             Err(error) => return Err(error).with_context(|| manifest.display().to_string()),
         };
-        let unread = || format!("cannot read {}", manifest.display());
-        let format = serde_json::from_slice::<Format>(&bytes).with_context(unread)?.format;
+        let read_error = || format!("cannot read {}", manifest.display());
+        let format = serde_json::from_slice::<ManifestFormat>(&bytes).with_context(read_error)?.format;
         ensure!(
             format <= FORMAT,
             "the backup uses format {format}, but this release supports formats up to {FORMAT}; use a \
              newer release"
         );
-        let known: Manifest = serde_json::from_slice(&bytes).with_context(unread)?;
-        let in_order = known.shards.iter().map(|entry| entry.shard).eq(0..known.shard_count);
+        let parsed: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
+        let in_order = parsed.shards.iter().map(|entry| entry.shard).eq(0..parsed.shard_count);
         ensure!(in_order, "{} is invalid: it must list every shard once, in order", manifest.display());
-        let all_there =
-            known.needed().iter().all(|one| known.components.iter().any(|file| file.sha256 == *one));
-        ensure!(all_there, "{} is missing a component that a workload needs", manifest.display());
-        Ok((BackupDir { path: path.to_owned(), lock: None }, known, Digest(Sha256::digest(&bytes).into())))
+        let has_all_components = parsed
+            .required_components()
+            .iter()
+            .all(|digest| parsed.components.iter().any(|file| file.sha256 == *digest));
+        ensure!(has_all_components, "{} is missing a component that a workload needs", manifest.display());
+        Ok((BackupDir { path: path.to_owned(), lock: None }, parsed, Digest(Sha256::digest(&bytes).into())))
     }
 
-    /// The file of a shard, within the directory.
+    /// Returns the relative path of a shard's file.
     pub(super) fn shard_file(shard: u32) -> String {
         format!("shards/{shard:05}.state")
     }
 
-    /// The file of a component, within the directory.
+    /// Returns the relative path of a component's file.
     pub(super) fn component_file(component: &Digest) -> String {
         format!("components/{component}.wasm")
     }
 
-    /// Opens a file of the backup.
-    ///
-    /// # Errors
-    /// It lies elsewhere, or cannot be opened.
+    /// Opens a file of the backup. Rejects paths outside the directory.
     pub(super) fn read(&self, file: &str) -> anyhow::Result<File> {
-        let plain = Path::new(file).components().all(|part| matches!(part, std::path::Component::Normal(_)));
-        ensure!(plain, "invalid path {file:?}: files must be inside the backup directory");
+        let is_inside =
+            Path::new(file).components().all(|part| matches!(part, std::path::Component::Normal(_)));
+        ensure!(is_inside, "invalid path {file:?}: files must be inside the backup directory");
         File::open(self.path.join(file)).with_context(|| file.to_owned())
     }
 
-    /// Writes a file as `fill` says, durably. One that is there from a try before is replaced.
-    ///
-    /// # Errors
-    /// As `fill`, or the disk fails.
+    /// Writes a file with `fill` and syncs it. Replaces any file left by an earlier attempt.
     pub(super) fn write<T>(
         &self,
         file: String,
-        fill: impl FnOnce(&mut Summed<File>) -> anyhow::Result<T>,
+        fill: impl FnOnce(&mut HashingWriter<File>) -> anyhow::Result<T>,
     ) -> anyhow::Result<(FileEntry, T)> {
-        let mut summed = Summed::new(create(&self.path.join(&file)).with_context(|| file.clone())?);
-        let filled = fill(&mut summed)?;
-        summed.inner.sync_all().with_context(|| file.clone())?;
-        let (bytes, sha256) = summed.sum();
+        let mut writer = HashingWriter::new(create(&self.path.join(&file)).with_context(|| file.clone())?);
+        let filled = fill(&mut writer)?;
+        writer.inner.sync_all().with_context(|| file.clone())?;
+        let (bytes, sha256) = writer.finalize();
         Ok((FileEntry { file, bytes, sha256 }, filled))
     }
 
     /// Replaces the file `to` with the file `from`.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(super) fn rename(&self, from: &str, to: &str) -> anyhow::Result<()> {
         fs::rename(self.path.join(from), self.path.join(to)).with_context(|| to.to_owned())
     }
 
-    /// Removes a file that was begun.
-    ///
-    /// # Errors
-    /// The disk fails.
+    /// Removes a partially written file, if it exists.
     pub(super) fn remove(&self, file: &str) -> anyhow::Result<()> {
         match fs::remove_file(self.path.join(file)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -193,11 +175,8 @@ impl BackupDir {
         }
     }
 
-    /// Writes the manifest: from then on it is a backup.
-    ///
-    /// # Errors
-    /// The disk fails.
-    pub(super) fn finish(&self, manifest: &Manifest) -> anyhow::Result<()> {
+    /// Writes the manifest, which completes the backup.
+    pub(super) fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
         for part in ["shards", "components"] {
             File::open(self.path.join(part))?.sync_all()?;
         }
@@ -210,14 +189,11 @@ impl BackupDir {
         Ok(())
     }
 
-    /// Checks that a file is the one that was written.
-    ///
-    /// # Errors
-    /// It is not.
+    /// Verifies a file's size and checksum.
     pub(super) fn check(&self, entry: &FileEntry) -> anyhow::Result<()> {
-        let mut summed = Summed::new(io::sink());
-        io::copy(&mut self.read(&entry.file)?, &mut summed).with_context(|| entry.file.clone())?;
-        let same = summed.sum() == (entry.bytes, entry.sha256);
+        let mut writer = HashingWriter::new(io::sink());
+        io::copy(&mut self.read(&entry.file)?, &mut writer).with_context(|| entry.file.clone())?;
+        let same = writer.finalize() == (entry.bytes, entry.sha256);
         ensure!(
             same,
             "{} is corrupt or truncated: its size or checksum does not match the manifest",
@@ -226,23 +202,21 @@ impl BackupDir {
         Ok(())
     }
 
-    /// Reads the rows of a shard, in order.
-    ///
-    /// # Errors
-    /// As `take`, or the file is not whole: what was taken then does not count.
+    /// Passes each row of a shard to `on_row`, in order. If this fails, for example because the file is
+    /// truncated, the rows already passed must be discarded.
     pub(super) fn rows(
         &self,
         entry: &ShardEntry,
-        mut take: impl FnMut(StateRow) -> anyhow::Result<()>,
+        mut on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut file = BufReader::new(self.read(&entry.file.file)?);
-        let (mut reader, mut piece) = (ShardReader::default(), vec![0; READ_BYTES]);
+        let (mut reader, mut buffer) = (ShardReader::default(), vec![0; READ_BYTES]);
         loop {
-            let count = file.read(&mut piece).with_context(|| entry.file.file.clone())?;
+            let count = file.read(&mut buffer).with_context(|| entry.file.file.clone())?;
             if count == 0 {
                 break;
             }
-            reader.feed(&piece[..count], &mut take).with_context(|| entry.file.file.clone())?;
+            reader.feed(&buffer[..count], &mut on_row).with_context(|| entry.file.file.clone())?;
         }
         let (header, rows) = reader.finish().with_context(|| entry.file.file.clone())?;
         let found = (header.shard.0, header.tail.stamp.0, header.tail.position.0, rows);
@@ -252,7 +226,7 @@ impl BackupDir {
     }
 }
 
-/// Makes a file, or empties the one that is there.
+/// Creates or truncates a file.
 fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
 }
@@ -267,11 +241,11 @@ impl Drop for BackupDir {
 }
 
 #[derive(Deserialize)]
-struct Format {
+struct ManifestFormat {
     format: u32,
 }
 
-/// Reads a shard's state as its bytes come.
+/// An incremental parser for a shard's state.
 #[derive(Default)]
 pub(super) struct ShardReader {
     decoder: ShardFileDecoder,
@@ -280,56 +254,50 @@ pub(super) struct ShardReader {
 }
 
 impl ShardReader {
-    /// Takes the next bytes, and hands on the rows in them.
-    ///
-    /// # Errors
-    /// As `take`, or they are no shard's state.
+    /// Parses the next chunk and passes its rows to `on_row`.
     pub(super) fn feed(
         &mut self,
         bytes: &[u8],
-        mut take: impl FnMut(StateRow) -> anyhow::Result<()>,
+        mut on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         self.decoder.feed(bytes);
         while let Some(part) = self.decoder.next_part()? {
             match part {
                 ShardFilePart::Header(header) => self.header = Some(header),
-                ShardFilePart::Row(row) => take(row)?,
+                ShardFilePart::Row(row) => on_row(row)?,
                 ShardFilePart::End(rows) => self.rows = rows,
             }
         }
         Ok(())
     }
 
-    /// Whose state it was, and how many rows.
-    ///
-    /// # Errors
-    /// It is not whole.
+    /// Returns the header and the row count. Fails if the data is truncated.
     pub(super) fn finish(self) -> anyhow::Result<(ShardFileHeader, u64)> {
         match self.header {
-            Some(header) if self.decoder.is_whole() => Ok((header, self.rows)),
+            Some(header) if self.decoder.is_complete() => Ok((header, self.rows)),
             _ => bail!("the shard data is truncated"),
         }
     }
 }
 
-/// Sums up what is written through it.
-pub(super) struct Summed<W> {
+/// A writer that computes the size and SHA-256 digest of its output.
+pub(super) struct HashingWriter<W> {
     inner: W,
     bytes: u64,
     hash: Sha256,
 }
 
-impl<W: Write> Summed<W> {
-    fn new(inner: W) -> Summed<W> {
-        Summed { inner, bytes: 0, hash: Sha256::new() }
+impl<W: Write> HashingWriter<W> {
+    fn new(inner: W) -> HashingWriter<W> {
+        HashingWriter { inner, bytes: 0, hash: Sha256::new() }
     }
 
-    fn sum(self) -> (u64, Digest) {
+    fn finalize(self) -> (u64, Digest) {
         (self.bytes, Digest(self.hash.finalize().into()))
     }
 }
 
-impl<W: Write> Write for Summed<W> {
+impl<W: Write> Write for HashingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
         self.hash.update(&bytes[..count]);
@@ -347,57 +315,58 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_a_backup_once_its_manifest_is_there_and_takes_no_second_one() {
-        let place = tempfile::tempdir().unwrap();
-        let path = place.path().join("backup");
+    fn manifest_completes_backup_and_prevents_reuse() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("backup");
         let mistyped = BackupDir::open(&path).unwrap_err().to_string();
         assert!(mistyped.contains("not a readable directory"), "{mistyped}");
         let directory = BackupDir::create(&path).unwrap();
-        let refused = BackupDir::open(&path).unwrap_err().to_string();
-        assert!(refused.contains("interrupted"), "{refused}");
-        directory.finish(&Manifest::begin("c".into(), 0, 1)).unwrap();
+        let error = BackupDir::open(&path).unwrap_err().to_string();
+        assert!(error.contains("interrupted"), "{error}");
+        directory.finish(&BackupManifest::new("c".into(), 0, 1)).unwrap();
         let (_, manifest, name) = BackupDir::open(&path).unwrap();
         assert_eq!((manifest.cluster.as_str(), manifest.shard_count), ("c", 0));
         assert_eq!(BackupDir::open(&path).unwrap().2, name);
-        let refused = BackupDir::create(&path).unwrap_err().to_string();
-        assert!(refused.contains("another command is writing"), "{refused}");
+        let error = BackupDir::create(&path).unwrap_err().to_string();
+        assert!(error.contains("another command is writing"), "{error}");
         drop(directory);
-        let refused = BackupDir::create(&path).unwrap_err().to_string();
-        assert!(refused.contains("is not empty"), "{refused}");
+        let error = BackupDir::create(&path).unwrap_err().to_string();
+        assert!(error.contains("is not empty"), "{error}");
     }
 
     #[test]
-    fn a_file_that_is_not_as_it_was_written_is_found_out() {
-        let place = tempfile::tempdir().unwrap();
-        let directory = BackupDir::create(place.path()).unwrap();
-        let fill = |file: &mut Summed<File>| Ok(file.write_all(b"state")?);
+    fn detects_modified_file() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = BackupDir::create(temp_dir.path()).unwrap();
+        let fill = |file: &mut HashingWriter<File>| Ok(file.write_all(b"state")?);
         let (entry, ()) = directory.write(BackupDir::shard_file(7), fill).unwrap();
         assert_eq!((entry.file.as_str(), entry.bytes), ("shards/00007.state", 5));
         directory.check(&entry).unwrap();
-        fs::write(place.path().join(&entry.file), b"stale").unwrap();
+        fs::write(temp_dir.path().join(&entry.file), b"stale").unwrap();
         assert!(directory.check(&entry).is_err());
         assert!(directory.read("../secret").is_err());
     }
 
     #[test]
-    fn a_backup_is_for_its_owner_only_also_in_a_directory_that_was_there() {
-        let place = tempfile::tempdir().unwrap();
-        fs::set_permissions(place.path(), Permissions::from_mode(0o755)).unwrap();
-        let directory = BackupDir::create(place.path()).unwrap();
+    fn restricts_permissions_of_existing_directory() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o755)).unwrap();
+        let directory = BackupDir::create(temp_dir.path()).unwrap();
         directory.write(BackupDir::shard_file(0), |_| Ok(())).unwrap();
-        directory.finish(&Manifest::begin("c".into(), 0, 1)).unwrap();
-        let mode = |path: &str| fs::metadata(place.path().join(path)).unwrap().permissions().mode() & 0o777;
+        directory.finish(&BackupManifest::new("c".into(), 0, 1)).unwrap();
+        let mode =
+            |path: &str| fs::metadata(temp_dir.path().join(path)).unwrap().permissions().mode() & 0o777;
         assert_eq!(["", "shards", "components"].map(mode), [DIRECTORY_MODE; 3]);
         assert_eq!(["shards/00000.state", MANIFEST].map(mode), [FILE_MODE; 2]);
     }
 
     #[test]
-    fn a_newer_format_is_refused() {
-        let place = tempfile::tempdir().unwrap();
-        let directory = BackupDir::create(place.path()).unwrap();
-        let manifest = Manifest { format: FORMAT + 1, ..Manifest::begin("c".into(), 0, 1) };
+    fn rejects_newer_format() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = BackupDir::create(temp_dir.path()).unwrap();
+        let manifest = BackupManifest { format: FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
         directory.finish(&manifest).unwrap();
-        let refused = BackupDir::open(place.path()).unwrap_err().to_string();
-        assert!(refused.contains("newer"), "{refused}");
+        let error = BackupDir::open(temp_dir.path()).unwrap_err().to_string();
+        assert!(error.contains("newer"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! The sent messages in a backup: finds those in flight, and removes those that are already delivered.
+//! Sent messages in a backup: finds those in flight, and removes those that were already delivered.
 
 use std::io::{BufWriter, Write};
 
@@ -9,12 +9,9 @@ use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 
 use super::backup_dir::BackupDir;
 use super::manifest::{FileEntry, ShardEntry};
-use super::shard_work::each_shard;
+use super::shard_work::map_shards;
 
 /// Returns the messages that were in flight to an object, as rows of its extract.
-///
-/// # Errors
-/// The backup cannot be read.
 pub(super) fn in_flight_to(
     directory: &BackupDir,
     shards: &[ShardEntry],
@@ -37,15 +34,12 @@ pub(super) fn in_flight_to(
 
 /// Removes the senders' copies of messages that their receivers in this backup have already accepted. A
 /// restore would drop them as duplicates, and they may contain the data of an object that was erased since.
-///
-/// # Errors
-/// The backup cannot be read or written.
 pub(super) fn remove_delivered(
     directory: &BackupDir,
     shards: &[ShardEntry],
 ) -> anyhow::Result<Vec<ShardEntry>> {
     // A channel's rows are sorted by name, so if any of them is delivered, the first one is.
-    let oldest = each_shard(shards, |entry| {
+    let oldest = map_shards(shards, |entry| {
         let mut oldest: Vec<OutgoingMessage> = Vec::new();
         directory.rows(entry, |row| {
             let is_first =
@@ -57,7 +51,7 @@ pub(super) fn remove_delivered(
         Ok(oldest)
     })?;
     let marks = read_marks(directory, shards, oldest.iter().flatten())?;
-    each_shard(shards.iter().zip(&oldest), |(entry, oldest)| {
+    map_shards(shards.iter().zip(&oldest), |(entry, oldest)| {
         if oldest.iter().any(|message| marks.is_delivered(message)) {
             rewrite(directory, entry, &marks)
         } else {
@@ -81,7 +75,7 @@ fn read_marks<'a>(
     for entry in shards.iter().filter(|entry| receivers.contains(&ShardId(entry.shard))) {
         directory.rows(entry, |row| {
             let (workload, key) = row.split_key()?;
-            marks.see(ShardId(entry.shard), workload, key, &row.value);
+            marks.add_row(ShardId(entry.shard), workload, key, &row.value);
             Ok(())
         })?;
     }
@@ -101,7 +95,7 @@ fn rewrite(directory: &BackupDir, entry: &ShardEntry, marks: &DeliveryMarks) -> 
             }
             Ok(())
         })?;
-        file.write_all(&encoder.end())?;
+        file.write_all(&encoder.finish())?;
         file.flush()?;
         Ok(rows)
     })?;
@@ -111,7 +105,7 @@ fn rewrite(directory: &BackupDir, entry: &ShardEntry, marks: &DeliveryMarks) -> 
 
 #[cfg(test)]
 mod tests {
-    use shardloom_objects::messages::{Arrived, Channel, RETAINED, Sent, decode, encode};
+    use shardloom_objects::messages::{Channel, InboxMessage, RETAINED, SentMessage, decode, encode};
     use shardloom_sharding::messages::MessageName;
     use shardloom_sharding::protocol::rules::AllRules;
 
@@ -121,37 +115,37 @@ mod tests {
         MessageName::new(AllRules, Epoch(1), Position(position), 0)
     }
 
-    /// A message from shard 0 to shard 1 that is retained for a backup.
+    /// Returns a message from shard 0 to shard 1 that is retained for a backup.
     fn retained(position: u64, to: &str) -> StateRow {
         let row = Channel { workload: "w", shard: ShardId(1), origin: 0 }.row(name(position));
         let (from, method, body) = ("till".into(), "add".into(), position.to_string().into());
-        let value = encode(&Sent { from, to: to.into(), method, body, known: 0 }).unwrap();
-        StateRow::of("w", &[&[RETAINED], &row[1..]].concat(), value.into())
+        let value = encode(&SentMessage { from, to: to.into(), method, body, known: 0 }).unwrap();
+        StateRow::new("w", &[&[RETAINED], &row[1..]].concat(), value.into())
     }
 
     fn save(directory: &BackupDir, shard: u32, rows: &[StateRow]) -> ShardEntry {
         let mut encoder = ShardFileEncoder::default();
         let tail = Tail { stamp: Epoch(1), position: Position(9) };
         let header = encoder.header(&ShardFileHeader { shard: ShardId(shard), tail });
-        let bytes = [header, encoder.rows(rows).unwrap(), encoder.end()].concat();
+        let bytes = [header, encoder.rows(rows).unwrap(), encoder.finish()].concat();
         let (file, ()) =
             directory.write(BackupDir::shard_file(shard), |file| Ok(file.write_all(&bytes)?)).unwrap();
         ShardEntry { shard, file, rows: rows.len() as u64, stamp: 1, position: 9 }
     }
 
     #[test]
-    fn only_messages_in_flight_are_kept_and_extracted() {
+    fn keeps_only_messages_in_flight() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = BackupDir::create(temporary.path()).unwrap();
-        let value = StateRow::of("w", b"\x10till\0\0balance", "1".into());
+        let value = StateRow::new("w", b"\x10till\0\0balance", "1".into());
         let sender = [retained(1, "ada"), retained(2, "ada"), retained(3, "bob"), value];
         let mark = Channel { workload: "w", shard: ShardId(0), origin: 0 }.mark();
-        let receiver = [StateRow::of("w", &mark, name(1).to_bytes().to_vec().into())];
+        let receiver = [StateRow::new("w", &mark, name(1).to_bytes().to_vec().into())];
         let shards = [save(&directory, 0, &sender), save(&directory, 1, &receiver)];
 
         let in_flight = in_flight_to(&directory, &shards, ("w", "ada")).unwrap();
         let bodies: Vec<Bytes> =
-            in_flight.iter().map(|(_, value)| decode::<Arrived>(value).unwrap().body).collect();
+            in_flight.iter().map(|(_, value)| decode::<InboxMessage>(value).unwrap().body).collect();
         assert_eq!(bodies, ["2"]);
 
         let shards = remove_delivered(&directory, &shards).unwrap();

@@ -1,4 +1,4 @@
-//! The bars that are on the terminal now: what is said meanwhile stands above them, and is not painted over.
+//! Tracks the active progress bars, so that messages are printed above them and are not overwritten.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -6,34 +6,33 @@ use indicatif::{ProgressBar, WeakProgressBar};
 
 use super::output;
 
-/// Bars that were begun; those that have ended go when the next one begins.
-static BEGUN: Mutex<Vec<WeakProgressBar>> = Mutex::new(Vec::new());
+/// The registered bars. Finished bars are removed when the next one is registered.
+static BARS: Mutex<Vec<WeakProgressBar>> = Mutex::new(Vec::new());
 
-/// Takes note of a bar that begins.
-pub(super) fn begin(bar: &ProgressBar) {
-    let mut begun = BEGUN.lock().unwrap_or_else(PoisonError::into_inner);
-    begun.retain(|bar| lives(bar).is_some());
-    begun.push(bar.downgrade());
+pub(super) fn register(bar: &ProgressBar) {
+    let mut bars = BARS.lock().unwrap_or_else(PoisonError::into_inner);
+    bars.retain(|bar| upgrade_if_active(bar).is_some());
+    bars.push(bar.downgrade());
 }
 
-/// Whether somebody is being told of progress, by a bar or in words.
-pub(super) fn is_any() -> bool {
+/// Returns whether progress is being reported, as a bar or as text.
+pub(super) fn is_active() -> bool {
     newest().is_some()
 }
 
-/// Says something to people on standard error, above the bar that is there.
-pub(super) fn say_above(words: String) {
+/// Prints a message to standard error, above the active bar.
+pub(super) fn print_above(message: String) {
     match newest().filter(|bar| !bar.is_hidden()) {
-        Some(bar) => bar.println(words),
-        None => output::say(words),
+        Some(bar) => bar.println(message),
+        None => output::print_stderr(message),
     }
 }
 
-/// The bar, unless it has ended.
-pub(super) fn lives(bar: &WeakProgressBar) -> Option<ProgressBar> {
+/// Returns the bar if it has not finished.
+pub(super) fn upgrade_if_active(bar: &WeakProgressBar) -> Option<ProgressBar> {
     bar.upgrade().filter(|bar| !bar.is_finished())
 }
 
 fn newest() -> Option<ProgressBar> {
-    BEGUN.lock().unwrap_or_else(PoisonError::into_inner).iter().rev().find_map(lives)
+    BARS.lock().unwrap_or_else(PoisonError::into_inner).iter().rev().find_map(upgrade_if_active)
 }

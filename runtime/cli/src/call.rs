@@ -1,4 +1,4 @@
-//! `shardloom call`: one call of a handler, its reply on standard output.
+//! `shardloom call`: calls a handler once and prints the reply to standard output.
 
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
@@ -8,17 +8,17 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::json;
 use shardloom_api::calls::{CALL, TIMEOUT_HEADER};
-use shardloom_api::endpoint::segment;
+use shardloom_api::endpoint::encode_segment;
 use ureq::http::Method;
 
-use super::client::{Outgoing, Reply};
+use super::client::{OutgoingRequest, RawResponse};
 use super::global::Global;
-use super::waiting::Wait;
+use super::waiting::WaitReporter;
 
-/// The deadline of a call that was given none, and of the wait for it.
-const TIMEOUT_MS: u64 = 10_000;
-/// How much longer than the deadline the client waits for the node to say so.
-const ANSWER_SLACK_MS: u64 = 3_000;
+/// The default call timeout.
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
+/// Extra time that the client waits beyond the deadline, so that the node can report the timeout.
+const RESPONSE_GRACE_MS: u64 = 3_000;
 
 /// Call a workload and print the reply body.
 #[derive(Args)]
@@ -42,44 +42,44 @@ pub struct Call {
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT|@FILE|-")]
     body: String,
     /// Timeout for the call, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = TIMEOUT_MS)]
+    #[arg(long, value_name = "MS", default_value_t = DEFAULT_TIMEOUT_MS)]
     timeout_ms: u64,
 }
 
 impl Call {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let body = body_of(&self.body)?;
-        let deadline = Duration::from_millis(self.timeout_ms.saturating_add(ANSWER_SLACK_MS));
-        let outgoing = Outgoing::new(Method::POST, self.path())
+        let body = read_body_arg(&self.body)?;
+        let deadline = Duration::from_millis(self.timeout_ms.saturating_add(RESPONSE_GRACE_MS));
+        let outgoing = OutgoingRequest::new(Method::POST, self.path())
             .body(&body)
             .deadline(deadline)
             .header(TIMEOUT_HEADER, self.timeout_ms.to_string())
-            .token_if_asked();
-        let reply = global.client_of_caller(self.token_file.as_deref())?.send(outgoing)?;
+            .token_on_challenge();
+        let reply = global.caller_client(self.token_file.as_deref())?.send(outgoing)?;
         let output = global.output();
         if output.is_json() {
-            return output.print(&described(&reply), String::new);
+            return output.print(&reply_to_json(&reply), String::new);
         }
-        output.answer(&reply.body)?;
+        output.print_reply(&reply.body)?;
         if std::io::stdout().is_terminal() && !reply.body.ends_with(b"\n") {
-            output.bytes(b"\n")?;
+            output.print_bytes(b"\n")?;
         }
         Ok(())
     }
 
     fn path(&self) -> String {
-        let path = CALL.path.replace("{workload}", &segment(&self.workload));
-        let path = path.replace("{key}", &segment(&self.key));
-        if self.method.is_empty() { path } else { format!("{path}?method={}", segment(&self.method)) }
+        let path = CALL.path.replace("{workload}", &encode_segment(&self.workload));
+        let path = path.replace("{key}", &encode_segment(&self.key));
+        if self.method.is_empty() { path } else { format!("{path}?method={}", encode_segment(&self.method)) }
     }
 }
 
-/// A body as the command line has it: text, @FILE, or - for standard input.
-pub(super) fn body_of(text: &str) -> anyhow::Result<Vec<u8>> {
+/// Reads a body argument: literal text, `@FILE`, or `-` for standard input.
+pub(super) fn read_body_arg(text: &str) -> anyhow::Result<Vec<u8>> {
     if text == "-" {
         let mut body = Vec::new();
-        let typed = std::io::stdin().is_terminal();
-        let _wait = (!typed).then(|| Wait::of("reading the body from standard input"));
+        let is_terminal = std::io::stdin().is_terminal();
+        let _wait = (!is_terminal).then(|| WaitReporter::new("reading the body from standard input"));
         std::io::stdin().lock().read_to_end(&mut body).context("cannot read standard input")?;
         return Ok(body);
     }
@@ -89,8 +89,8 @@ pub(super) fn body_of(text: &str) -> anyhow::Result<Vec<u8>> {
     }
 }
 
-/// A reply as JSON: a body that is not text is given as hexadecimal.
-fn described(reply: &Reply) -> serde_json::Value {
+/// Converts a reply to JSON. A body that is not text is hex-encoded.
+fn reply_to_json(reply: &RawResponse) -> serde_json::Value {
     let number = |name| reply.header(name).parse::<u64>().ok();
     let mut value = json!({
         "status": reply.status,
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_key_is_one_path_segment() {
+    fn key_is_one_path_segment() {
         let call = |key: &str, method: &str| Call {
             workload: "w".into(),
             key: key.into(),

@@ -1,4 +1,4 @@
-//! `shardloom certificates`: by which authority the nodes know each other, and putting another in its place.
+//! `shardloom certificates`: shows and rotates the certificates that nodes use to authenticate each other.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,18 +9,17 @@ use shardloom_api::certificates::{
     CERTIFICATES, Certificates as NodeCertificates, ROTATE, Rotation, WaitedFor,
 };
 
-use super::client::{Answer, Client};
+use super::client::{ApiResponse, Client};
 use super::global::Global;
 use super::progress;
 use super::table::{Align, Table};
 use super::terms;
 
-/// How often a wait looks again.
-const POLL: Duration = Duration::from_millis(300);
-/// How long a rotation is waited for.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The default time to wait for a rotation.
 const ROTATION_SECONDS: u64 = 600;
-/// Letters of a fingerprint that a table shows.
-const FINGERPRINT_LETTERS: usize = 16;
+/// The number of fingerprint characters shown in a table.
+const FINGERPRINT_CHARS: usize = 16;
 
 /// Show or rotate the certificates used between nodes.
 ///
@@ -33,11 +32,11 @@ const FINGERPRINT_LETTERS: usize = 16;
   shardloom certificates rotate")]
 pub struct Certificates {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<CertificatesAction>,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum CertificatesAction {
     /// Replace the certificate authority and all node certificates.
     ///
     /// Every node gets a new key, and a certificate signed by a new authority. The nodes then stop trusting
@@ -60,50 +59,51 @@ impl Certificates {
         let client = global.client()?;
         let certificates = match self.action {
             None => client.read(&CERTIFICATES)?,
-            Some(Action::Rotate { wait }) => {
-                let begun = client.read(&ROTATE)?;
-                if wait == 0 { begun } else { rotated(&client, Duration::from_secs(wait))? }
+            Some(CertificatesAction::Rotate { wait }) => {
+                let started = client.read(&ROTATE)?;
+                if wait == 0 { started } else { wait_for_rotation(&client, Duration::from_secs(wait))? }
             }
         };
-        global.output().print(&certificates.json, || text(certificates.value))
+        global.output().print(&certificates.json, || format_certificates(certificates.value))
     }
 }
 
-/// Waits until no rotation is under way.
-fn rotated(client: &Client, within: Duration) -> anyhow::Result<Answer<NodeCertificates>> {
-    let end = Instant::now() + within;
-    let bar = progress::wait("rotating certificates");
+/// Waits until no rotation is in progress.
+fn wait_for_rotation(client: &Client, timeout: Duration) -> anyhow::Result<ApiResponse<NodeCertificates>> {
+    let end = Instant::now() + timeout;
+    let bar = progress::spinner("rotating certificates");
     loop {
         let reply = client.read(&CERTIFICATES);
-        let late = Instant::now() >= end;
+        let timed_out = Instant::now() >= end;
         match reply {
-            Err(error) if late => return Err(error.into()),
-            // A node that is away is asked again: the rotation goes on without us.
+            Err(error) if timed_out => return Err(error.into()),
+            // Retry if the node is down. The rotation continues regardless.
             Err(_) => {}
             Ok(reply) => {
                 let Some(rotation) = &reply.value.rotation else {
                     bar.finish_and_clear();
                     return Ok(reply);
                 };
-                let line = line(rotation);
-                if late {
+                let line = format_rotation(rotation);
+                if timed_out {
                     bar.finish_and_clear();
                     bail!(
-                        "the rotation did not finish within {within:?}: {line}. It continues in the \
+                        "the rotation did not finish within {timeout:?}: {line}. It continues in the \
                          background; remove permanently lost nodes with `shardloom node remove`"
                     );
                 }
                 bar.set_message(line);
             }
         }
-        thread::sleep(POLL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// A rotation in a line, for `status` too.
-pub(super) fn line(rotation: &Rotation) -> String {
-    let shown = |node: &WaitedFor| format!("{} ({})", node.id, node.state.map_or("new", terms::node_state));
-    let waits: Vec<String> = rotation.waits_for.iter().map(shown).collect();
+/// Formats a rotation as one line. Also used by `status`.
+pub(super) fn format_rotation(rotation: &Rotation) -> String {
+    let describe =
+        |node: &WaitedFor| format!("{} ({})", node.id, node.state.map_or("new", terms::node_state));
+    let waits: Vec<String> = rotation.waits_for.iter().map(describe).collect();
     let waits = match waits.is_empty() {
         true => "waiting for the leader".to_owned(),
         false => format!("waiting for {}", waits.join(", ")),
@@ -114,10 +114,10 @@ pub(super) fn line(rotation: &Rotation) -> String {
     )
 }
 
-fn text(reply: NodeCertificates) -> String {
+fn format_certificates(reply: NodeCertificates) -> String {
     let mut text = String::new();
     if let Some(rotation) = &reply.rotation {
-        text.push_str(&format!("rotation  {}\n\n", line(rotation)));
+        text.push_str(&format!("rotation  {}\n\n", format_rotation(rotation)));
     }
     let mut authorities =
         Table::new(&[("AUTHORITY", Align::Right), ("STATE", Align::Left), ("FINGERPRINT", Align::Left)]);
@@ -125,7 +125,7 @@ fn text(reply: NodeCertificates) -> String {
         authorities.row([
             authority.number.to_string(),
             authority.state.to_string(),
-            short(authority.fingerprint),
+            short_fingerprint(authority.fingerprint),
         ]);
     }
     let mut nodes = Table::new(&[
@@ -145,7 +145,7 @@ fn text(reply: NodeCertificates) -> String {
             node.id,
             node.state.map_or("", terms::node_state).to_owned(),
             node.authority.to_string(),
-            short(node.fingerprint),
+            short_fingerprint(node.fingerprint),
             phase.to_owned(),
         ]);
     }
@@ -153,9 +153,9 @@ fn text(reply: NodeCertificates) -> String {
     text
 }
 
-fn short(fingerprint: Option<String>) -> String {
-    let letters = fingerprint.map(|text| text.chars().take(FINGERPRINT_LETTERS).collect());
-    letters.unwrap_or_else(|| "-".to_owned())
+fn short_fingerprint(fingerprint: Option<String>) -> String {
+    let prefix = fingerprint.map(|text| text.chars().take(FINGERPRINT_CHARS).collect());
+    prefix.unwrap_or_else(|| "-".to_owned())
 }
 
 #[cfg(test)]
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_who_is_waited_for() {
+    fn shows_nodes_that_block_rotation() {
         let reply = json!({
             "authorities": [
                 { "number": 1, "fingerprint": "aa".repeat(32), "state": "in-force" },
@@ -180,11 +180,11 @@ mod tests {
                 "waits_for": [{ "id": "a2", "state": "silent" }],
             },
         });
-        let text = text(serde_json::from_value(reply).unwrap());
+        let text = format_certificates(serde_json::from_value(reply).unwrap());
         assert!(text.contains("phase introduce"), "{text}");
         assert!(text.contains("1 confirmed; waiting for a2 (unreachable)"), "{text}");
         assert!(text.contains("cccccccccccccccc  done"), "{text}");
         let rotated = json!({ "authorities": [], "nodes": [], "rotation": null });
-        assert!(!super::text(serde_json::from_value(rotated).unwrap()).contains("rotation"));
+        assert!(!super::format_certificates(serde_json::from_value(rotated).unwrap()).contains("rotation"));
     }
 }

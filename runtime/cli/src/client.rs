@@ -1,4 +1,4 @@
-//! A plain HTTP client of the nodes: several servers, one token, errors that say what to do.
+//! A simple HTTP client for the nodes, with several servers, one token and actionable errors.
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -16,70 +16,70 @@ use ureq::{AsSendBody, Body, RequestExt, SendBody};
 
 use super::agents::Agents;
 pub use super::client_error::ClientError;
-use super::client_error::{NONE_RUNS, hint_of, may_go_elsewhere, not_sent, parse, refusal};
-use super::holdup;
-use super::outgoing::Authorized;
-pub use super::outgoing::{Outgoing, QUICK, SLOW};
+use super::client_error::{
+    NO_NODE_HINT, can_retry_elsewhere, not_sent, parse, parse_error_response, transport_hint,
+};
 use super::plain_http::{self, PlainHttp};
-use super::waiting::Wait;
+use super::request::TokenPolicy;
+pub use super::request::{LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};
+use super::slow_request;
+use super::waiting::WaitReporter;
 use crate::credentials::Credentials;
 
-/// The status of who wants a token.
+/// The status with which a server asks for a token.
 const UNAUTHENTICATED: u16 = 401;
 /// The size limit of a reply. A backup reads all versions of all workloads, which is up to 256 MiB of control
 /// state, and JSON can make that several times larger.
 const REPLY_BYTES_MAX: u64 = 4 << 30;
 /// A server that takes longer to answer a health check is tried last.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes of a body that are read at once where it is not kept in memory.
-const PIECE_BYTES: usize = 64 * 1024;
+/// The read buffer size for streamed bodies.
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// A reply of a node.
+/// A node's complete HTTP response.
 #[derive(Debug)]
-pub struct Reply {
-    /// The server that gave it.
+pub struct RawResponse {
+    /// The server that sent the response.
     pub server: String,
-    /// The HTTP status.
     pub status: u16,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body, whole.
     pub body: Vec<u8>,
 }
 
-impl Reply {
-    /// A header as text; empty where there is none.
+impl RawResponse {
+    /// Returns a header as text, or an empty string if it is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 }
 
-/// What a node answers, by its type, and as it is: a newer node may say more than this build knows.
+/// A response as both a typed value and raw JSON, because a newer node may send fields that this build does
+/// not know.
 #[derive(Debug)]
-pub struct Answer<R> {
-    /// All of it.
+pub struct ApiResponse<R> {
+    /// The complete response.
     pub json: Value,
-    /// What this build knows of it.
+    /// The fields that this build knows.
     pub value: R,
 }
 
-/// How long a stream is listened to.
+/// The timeouts for reading a stream.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// In all; none for as long as it comes.
-    pub whole: Option<Duration>,
-    /// While nothing comes.
-    pub silence: Option<Duration>,
+pub struct StreamTimeouts {
+    /// The total timeout. `None` reads until the stream ends.
+    pub total: Option<Duration>,
+    /// The maximum time without data.
+    pub idle: Option<Duration>,
 }
 
-/// Talks to the first of several servers that takes a request.
+/// A client that sends each request to the first of several servers that accepts it.
 pub struct Client {
     servers: Vec<String>,
-    /// How many of them the user has named: they come first.
-    named: usize,
-    /// The index of the server that is tried first, once the named ones have been probed.
+    /// The number of servers that the user specified. They come first.
+    explicit_count: usize,
+    /// The index of the server that is tried first, once the user's servers have been probed.
     first: OnceLock<usize>,
-    /// Other nodes of the same cluster, as this user's credentials have them.
+    /// Other nodes of the same cluster, from the user's credentials.
     others: Vec<String>,
     token: Option<String>,
     plain_http: PlainHttp,
@@ -87,175 +87,159 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of these servers. Without a token of its own it looks into the user's credentials.
-    ///
-    /// # Errors
-    /// If credentials or certificates cannot be read.
+    /// Creates a client for `servers`. Without a token, it uses the one in the user's credentials.
     pub fn open(
         servers: &[String],
         token: Option<String>,
-        trust: Option<&Path>,
+        ca_file: Option<&Path>,
     ) -> Result<Self, ClientError> {
-        let agents = Agents::new(trust)?;
+        let agents = Agents::new(ca_file)?;
         let servers = servers.iter().map(|server| plain_http::with_scheme(&agents, server)).collect();
-        Client::of(agents, servers, token)
+        Client::with_agents(agents, servers, token)
     }
 
-    /// A client of the node that listens at an address of this machine, with or without a certificate.
-    ///
-    /// # Errors
-    /// As [`Client::open`].
-    pub fn of_own(
+    /// Creates a client for the node that listens on a local address, with or without TLS.
+    pub fn for_local_node(
         address: SocketAddr,
         token: Option<String>,
-        trust: Option<&Path>,
+        ca_file: Option<&Path>,
     ) -> Result<Self, ClientError> {
-        let mut agents = Agents::new(trust)?;
-        let server = agents.own_node(address);
-        Client::of(agents, vec![server], token)
+        let mut agents = Agents::new(ca_file)?;
+        let server = agents.register_local_node(address);
+        Client::with_agents(agents, vec![server], token)
     }
 
-    fn of(agents: Agents, servers: Vec<String>, token: Option<String>) -> Result<Self, ClientError> {
+    fn with_agents(agents: Agents, servers: Vec<String>, token: Option<String>) -> Result<Self, ClientError> {
         let (token, others) = match token {
             Some(token) => (Some(token), Vec::new()),
-            None => match Credentials::of_user() {
-                Ok(credentials) => match credentials.cluster_of(&servers)? {
+            None => match Credentials::for_current_user() {
+                Ok(credentials) => match credentials.find_cluster(&servers)? {
                     Some(cluster) => (Some(cluster.token), cluster.servers),
                     None => (None, Vec::new()),
                 },
                 Err(_no_home) => (None, Vec::new()),
             },
         };
-        let named = servers.len();
+        let explicit_count = servers.len();
         Ok(Self {
             servers,
-            named,
+            explicit_count,
             first: OnceLock::new(),
             others,
             token,
-            plain_http: PlainHttp::Told,
+            plain_http: PlainHttp::Warn,
             agents,
         })
     }
 
-    /// Sends the token over plain HTTP without a word about it, where the user has said so.
+    /// Sets whether sending the token over plain HTTP prints a warning.
     pub(crate) fn plain_http(self, plain_http: PlainHttp) -> Self {
         Self { plain_http, ..self }
     }
 
-    /// Asks, where no server that was named answers, also the other nodes that this user knows of the
-    /// cluster.
-    pub fn through_any(mut self) -> Self {
+    /// Adds the cluster's other nodes from the user's credentials, as fallbacks if none of the specified
+    /// servers responds.
+    pub fn with_fallback_nodes(mut self) -> Self {
         let others = std::mem::take(&mut self.others);
-        let unnamed = others.into_iter().filter(|other| !self.servers.contains(other));
-        self.servers.extend(unnamed.collect::<Vec<_>>());
+        let fallbacks = others.into_iter().filter(|other| !self.servers.contains(other));
+        self.servers.extend(fallbacks.collect::<Vec<_>>());
         self
     }
 
-    /// The servers, in the order in which they were listed.
+    /// Returns the servers in the order in which they were listed.
     pub fn servers(&self) -> &[String] {
         &self.servers
     }
 
-    /// Asks for what needs no parameter.
-    ///
-    /// # Errors
-    /// If no server answers, or one refuses.
-    pub fn read<R>(&self, endpoint: &Endpoint<(), (), R>) -> Result<Answer<R>, ClientError>
+    /// Calls an endpoint that has no parameters.
+    pub fn read<R>(&self, endpoint: &Endpoint<(), (), R>) -> Result<ApiResponse<R>, ClientError>
     where
         R: DeserializeOwned + 'static,
     {
-        self.ask(endpoint, "", &(), &(), QUICK)
+        self.request(endpoint, "", &(), &(), SHORT_TIMEOUT)
     }
 
-    /// Asks for what is about one thing: a node, a workload, a shard.
-    ///
-    /// # Errors
-    /// If no server answers, or one refuses.
-    pub fn read_of<R>(
+    /// Calls an endpoint whose only parameter is in its path, such as a node, workload or shard.
+    pub fn read_resource<R>(
         &self,
         endpoint: &Endpoint<(), (), R>,
         parameter: &str,
-    ) -> Result<Answer<R>, ClientError>
+    ) -> Result<ApiResponse<R>, ClientError>
     where
         R: DeserializeOwned + 'static,
     {
-        self.ask(endpoint, parameter, &(), &(), QUICK)
+        self.request(endpoint, parameter, &(), &(), SHORT_TIMEOUT)
     }
 
-    /// Whether a node says that it is well: by an operation for everybody, so without a token.
-    pub fn answers(&self, endpoint: &Endpoint) -> bool {
-        self.send(Outgoing::of(endpoint, "", &()).without_token()).is_ok()
+    /// Returns whether a health check passes. The endpoint must be public, because no token is sent.
+    pub fn passes_check(&self, endpoint: &Endpoint) -> bool {
+        self.send(OutgoingRequest::for_endpoint(endpoint, "", &()).without_token()).is_ok()
     }
 
-    /// Whether a node answers, and says that it is not well.
-    pub fn denies(&self, endpoint: &Endpoint) -> bool {
-        let said = self.send(Outgoing::of(endpoint, "", &()).without_token());
-        matches!(said, Err(ClientError::Refused { .. } | ClientError::Strange { .. }))
+    /// Returns whether a node responds to a health check with an error.
+    pub fn fails_check(&self, endpoint: &Endpoint) -> bool {
+        let result = self.send(OutgoingRequest::for_endpoint(endpoint, "", &()).without_token());
+        matches!(result, Err(ClientError::Rejected { .. } | ClientError::UnexpectedResponse { .. }))
     }
 
-    /// Sends any request of the admin API, and waits for its answer for so long.
-    ///
-    /// # Errors
-    /// If no server answers, or one refuses.
-    pub fn ask<Q, B, R>(
+    /// Sends an admin API request and waits up to `deadline` for the response.
+    pub fn request<Q, B, R>(
         &self,
         endpoint: &Endpoint<Q, B, R>,
         parameter: &str,
         query: &Q,
         body: &B,
         deadline: Duration,
-    ) -> Result<Answer<R>, ClientError>
+    ) -> Result<ApiResponse<R>, ClientError>
     where
         Q: Serialize + 'static,
         B: Serialize + 'static,
         R: DeserializeOwned + 'static,
     {
-        // What is asked for has no form that JSON lacks.
+        // Request types always serialize to JSON.
         let body =
             if endpoint.has_body() { serde_json::to_vec(body).unwrap_or_default() } else { Vec::new() };
-        let outgoing = Outgoing::of(endpoint, parameter, query).body(&body).deadline(deadline);
-        self.answer(outgoing.header("content-type", "application/json"))
+        let outgoing =
+            OutgoingRequest::for_endpoint(endpoint, parameter, query).body(&body).deadline(deadline);
+        self.send_json(outgoing.header("content-type", "application/json"))
     }
 
-    /// Sends a request whose answer is JSON of this type.
-    ///
-    /// # Errors
-    /// If no server answers, or one refuses.
-    pub fn answer<R: DeserializeOwned>(&self, outgoing: Outgoing<'_>) -> Result<Answer<R>, ClientError> {
+    /// Sends a request and parses its JSON response.
+    pub fn send_json<R: DeserializeOwned>(
+        &self,
+        outgoing: OutgoingRequest<'_>,
+    ) -> Result<ApiResponse<R>, ClientError> {
         let reply = self.send(outgoing)?;
         let json: Value = parse(&reply.server, &reply.body)?;
-        let value = R::deserialize(&json).map_err(|error| ClientError::Strange {
+        let value = R::deserialize(&json).map_err(|error| ClientError::UnexpectedResponse {
             server: reply.server,
             reason: format!("{error}; the node may be running a different release"),
         })?;
-        Ok(Answer { json, value })
+        Ok(ApiResponse { json, value })
     }
 
-    /// Sends a request to the first server that takes it.
-    ///
-    /// # Errors
-    /// If no server answers, or the last one tried refuses.
-    pub fn send(&self, outgoing: Outgoing<'_>) -> Result<Reply, ClientError> {
+    /// Sends a request to the first server that accepts it. Fails if no server responds, or if the last one
+    /// tried rejects the request.
+    pub fn send(&self, outgoing: OutgoingRequest<'_>) -> Result<RawResponse, ClientError> {
         let mut tried = Vec::new();
-        let (mut refused, mut hint) = (None, NONE_RUNS);
-        let asked = self.asked(&outgoing);
-        for (place, server) in self.in_order() {
-            if refused.is_some() && place >= self.named && outgoing.method != Method::GET {
-                // What the cluster refuses for now, another node would refuse as well, and as slowly.
+        let (mut rejection, mut hint) = (None, NO_NODE_HINT);
+        let in_flight = self.track_request(&outgoing);
+        for (index, server) in self.in_order() {
+            if rejection.is_some() && index >= self.explicit_count && outgoing.method != Method::GET {
+                // Another node would repeat the cluster's temporary rejection, and just as slowly.
                 break;
             }
-            asked.now(server);
+            in_flight.set_server(server);
             match self.send_to(server, &outgoing) {
                 Ok(reply) if reply.status < 400 => return Ok(reply),
-                Ok(reply) => match refusal_in(&reply) {
-                    ClientError::Refused { problem, hint } if may_go_elsewhere(&problem) => {
-                        refused = Some(ClientError::Refused { problem, hint });
+                Ok(reply) => match error_from_reply(&reply) {
+                    ClientError::Rejected { problem, hint } if can_retry_elsewhere(&problem) => {
+                        rejection = Some(ClientError::Rejected { problem, hint });
                     }
                     error => return Err(error),
                 },
                 Err(error) if not_sent(&error) || outgoing.method == Method::GET => {
-                    hint = hint_of(&error);
+                    hint = transport_hint(&error);
                     tried.push(format!("{server}: {error}"));
                 }
                 Err(error) => {
@@ -263,92 +247,91 @@ impl Client {
                 }
             }
         }
-        Err(refused.unwrap_or_else(|| ClientError::Unreachable { tried: tried.join("; "), hint }))
+        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: tried.join("; "), hint }))
     }
 
-    /// Writes the body of an answer to `into` as it comes, however long that takes: only `silence` is bounded.
-    ///
-    /// # Errors
-    /// As [`Client::send`]; part of the body may have been written then.
-    pub fn download(&self, path: &str, silence: Duration, into: &mut impl Write) -> Result<(), ClientError> {
-        self.stream(Outgoing::new(Method::GET, path), silence, into)
-    }
-
-    /// The same for any request that may be sent twice.
-    ///
-    /// # Errors
-    /// As [`Client::download`].
-    pub fn stream(
+    /// Streams a response body to `into`. There is no total timeout, only `idle_timeout`. On failure, part of
+    /// the body may have been written.
+    pub fn download(
         &self,
-        outgoing: Outgoing<'_>,
-        silence: Duration,
+        path: &str,
+        idle_timeout: Duration,
         into: &mut impl Write,
     ) -> Result<(), ClientError> {
-        let outgoing = Outgoing { deadline: None, silence: Some(silence), ..outgoing };
-        let (mut tried, mut refused, mut hint) = (Vec::new(), None, NONE_RUNS);
-        let asked = self.asked(&outgoing);
+        self.stream(OutgoingRequest::new(Method::GET, path), idle_timeout, into)
+    }
+
+    /// Like [`Client::download`], for any request that is safe to send twice.
+    pub fn stream(
+        &self,
+        outgoing: OutgoingRequest<'_>,
+        idle_timeout: Duration,
+        into: &mut impl Write,
+    ) -> Result<(), ClientError> {
+        let outgoing = OutgoingRequest { deadline: None, idle_timeout: Some(idle_timeout), ..outgoing };
+        let (mut tried, mut rejection, mut hint) = (Vec::new(), None, NO_NODE_HINT);
+        let in_flight = self.track_request(&outgoing);
         for (_, server) in self.in_order() {
-            asked.now(server);
+            in_flight.set_server(server);
             let reply = match self.open_to(server, &outgoing) {
                 Ok(reply) if reply.status().as_u16() < 400 => reply,
-                Ok(reply) => match whole(server, reply).map(|reply| refusal_in(&reply)) {
-                    Ok(error @ ClientError::Refused { .. }) => {
-                        refused = Some(error);
+                Ok(reply) => match read_response(server, reply).map(|reply| error_from_reply(&reply)) {
+                    Ok(error @ ClientError::Rejected { .. }) => {
+                        rejection = Some(error);
                         continue;
                     }
                     Ok(error) => return Err(error),
                     Err(error) => {
-                        hint = hint_of(&error);
+                        hint = transport_hint(&error);
                         tried.push(format!("{server}: {error}"));
                         continue;
                     }
                 },
                 Err(error) => {
-                    hint = hint_of(&error);
+                    hint = transport_hint(&error);
                     tried.push(format!("{server}: {error}"));
                     continue;
                 }
             };
-            drop(asked);
-            return pour(server, reply, into);
+            drop(in_flight);
+            return copy_body(server, reply, into);
         }
-        Err(refused.unwrap_or_else(|| ClientError::Unreachable { tried: tried.join("; "), hint }))
+        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: tried.join("; "), hint }))
     }
 
-    /// Writes the body of one server's answer to `into` as it comes, for as long as patience lasts.
-    ///
-    /// # Errors
-    /// If the server does not answer, refuses, or breaks off.
+    /// Streams the response body from one server to `into`, until it ends or a timeout expires.
     pub fn follow(
         &self,
         server: &str,
         path: &str,
-        patience: Patience,
+        timeouts: StreamTimeouts,
         into: &mut impl Write,
     ) -> Result<(), ClientError> {
         let unreachable = |error: ureq::Error| ClientError::Unreachable {
             tried: format!("{server}: {error}"),
-            hint: hint_of(&error),
+            hint: transport_hint(&error),
         };
-        let Patience { whole: deadline, silence } = patience;
-        let outgoing = Outgoing { deadline, silence, ..Outgoing::new(Method::GET, path) };
-        let asked = self.asked(&outgoing);
-        asked.now(server);
+        let StreamTimeouts { total: deadline, idle: silence } = timeouts;
+        let outgoing =
+            OutgoingRequest { deadline, idle_timeout: silence, ..OutgoingRequest::new(Method::GET, path) };
+        let in_flight = self.track_request(&outgoing);
+        in_flight.set_server(server);
         let reply = self.open_to(server, &outgoing).map_err(unreachable)?;
-        // What has an end is waited for until then.
-        let _asked = deadline.map(|_| asked);
+        // Keep reporting delays until the end if the stream is finite.
+        let _in_flight = deadline.map(|_| in_flight);
         if reply.status().as_u16() >= 400 {
-            return Err(refusal_in(&whole(server, reply).map_err(unreachable)?));
+            return Err(error_from_reply(&read_response(server, reply).map_err(unreachable)?));
         }
-        pour(server, reply, into)
+        copy_body(server, reply, into)
     }
 
-    /// The servers with their indices. The order starts after any server that hangs, because a paused node
-    /// still accepts connections, and a change that was sent to it cannot safely be sent elsewhere.
+    /// Returns the servers with their indices. The order starts after any server that hangs, because a paused
+    /// node still accepts connections, and a change that was sent to it cannot safely be sent elsewhere.
     fn in_order(&self) -> impl Iterator<Item = (usize, &String)> {
         let first = *self.first.get_or_init(|| {
-            let probe = Outgoing::of(&HEALTHZ, "", &()).without_token().deadline(PROBE_TIMEOUT);
-            let candidates = self.servers[..self.named.saturating_sub(1)].iter();
+            let probe =
+                OutgoingRequest::for_endpoint(&HEALTHZ, "", &()).without_token().deadline(PROBE_TIMEOUT);
+            let candidates = self.servers[..self.explicit_count.saturating_sub(1)].iter();
             let errors = candidates.map_while(|server| self.send_to(server, &probe).err());
             let hanging = errors.enumerate().filter(|(_, error)| matches!(error, ureq::Error::Timeout(_)));
             hanging.last().map_or(0, |(index, _)| index + 1)
@@ -357,36 +340,36 @@ impl Client {
         all().skip(first).chain(all().take(first))
     }
 
-    /// Tells what holds up a request, where it takes long.
-    fn asked(&self, outgoing: &Outgoing<'_>) -> Asked {
+    /// Starts monitoring a request, to report the cause if it is slow.
+    fn track_request(&self, outgoing: &OutgoingRequest<'_>) -> InFlightRequest {
         let server = Arc::new(Mutex::new(self.servers.first().cloned().unwrap_or_default()));
-        let (agents, asked) = (self.agents.clone(), Arc::clone(&server));
-        let token = self.token.clone().filter(|_| outgoing.authorized == Authorized::Always);
-        let wait = Wait::begin(move |look_max| {
-            let server = asked.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            holdup::of(agents.to(&server), token.as_deref(), &server, look_max)
+        let (agents, current_server) = (self.agents.clone(), Arc::clone(&server));
+        let token = self.token.clone().filter(|_| outgoing.authorized == TokenPolicy::Always);
+        let wait = WaitReporter::with_diagnosis(move |probe_timeout| {
+            let server = current_server.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            slow_request::diagnose(agents.for_server(&server), token.as_deref(), &server, probe_timeout)
         });
-        Asked { server, _wait: wait }
+        InFlightRequest { server, _wait: wait }
     }
 
-    fn send_to(&self, server: &str, outgoing: &Outgoing<'_>) -> Result<Reply, ureq::Error> {
-        let with_token = outgoing.authorized == Authorized::Always;
-        let reply = whole(server, self.open_as(server, outgoing, with_token)?)?;
-        let is_asked = reply.status == UNAUTHENTICATED && outgoing.authorized == Authorized::IfAsked;
-        if is_asked && self.token.is_some() {
-            return whole(server, self.open_as(server, outgoing, true)?);
+    fn send_to(&self, server: &str, outgoing: &OutgoingRequest<'_>) -> Result<RawResponse, ureq::Error> {
+        let with_token = outgoing.authorized == TokenPolicy::Always;
+        let reply = read_response(server, self.open_as(server, outgoing, with_token)?)?;
+        let needs_token = reply.status == UNAUTHENTICATED && outgoing.authorized == TokenPolicy::OnChallenge;
+        if needs_token && self.token.is_some() {
+            return read_response(server, self.open_as(server, outgoing, true)?);
         }
         Ok(reply)
     }
 
-    fn open_to(&self, server: &str, outgoing: &Outgoing<'_>) -> Result<Response<Body>, ureq::Error> {
-        self.open_as(server, outgoing, outgoing.authorized == Authorized::Always)
+    fn open_to(&self, server: &str, outgoing: &OutgoingRequest<'_>) -> Result<Response<Body>, ureq::Error> {
+        self.open_as(server, outgoing, outgoing.authorized == TokenPolicy::Always)
     }
 
     fn open_as(
         &self,
         server: &str,
-        outgoing: &Outgoing<'_>,
+        outgoing: &OutgoingRequest<'_>,
         with_token: bool,
     ) -> Result<Response<Body>, ureq::Error> {
         let mut request =
@@ -395,53 +378,54 @@ impl Client {
             request = request.header(*name, value);
         }
         if let (true, Some(token)) = (with_token, &self.token) {
-            if self.plain_http == PlainHttp::Told {
-                plain_http::warn_of(server);
+            if self.plain_http == PlainHttp::Warn {
+                plain_http::warn_if_unencrypted(server);
             }
             request = request.header("authorization", format!("Bearer {token}"));
         }
         if outgoing.body.is_empty() {
-            self.carry(server, request.body(()), outgoing)
+            self.execute(server, request.body(()), outgoing)
         } else {
-            let mut shown = Shown { left: outgoing.body, bar: outgoing.progress.as_ref() };
+            let mut body_reader =
+                ProgressReader { remaining: outgoing.body, bar: outgoing.progress.as_ref() };
             let request = request.header("content-length", outgoing.body.len());
-            self.carry(server, request.body(SendBody::from_reader(&mut shown)), outgoing)
+            self.execute(server, request.body(SendBody::from_reader(&mut body_reader)), outgoing)
         }
     }
 
-    fn carry<S: AsSendBody>(
+    fn execute<S: AsSendBody>(
         &self,
         server: &str,
         request: Result<Request<S>, ureq::http::Error>,
-        outgoing: &Outgoing<'_>,
+        outgoing: &OutgoingRequest<'_>,
     ) -> Result<Response<Body>, ureq::Error> {
-        let request = request.map_err(ureq::Error::Http)?.with_agent(self.agents.to(server));
-        request.configure().timeout_global(outgoing.deadline).timeout_per_read(outgoing.silence).run()
+        let request = request.map_err(ureq::Error::Http)?.with_agent(self.agents.for_server(server));
+        request.configure().timeout_global(outgoing.deadline).timeout_per_read(outgoing.idle_timeout).run()
     }
 }
 
-/// A request that is under way.
-struct Asked {
+/// A request in flight, which is reported if it is slow.
+struct InFlightRequest {
     server: Arc<Mutex<String>>,
-    _wait: Wait,
+    _wait: WaitReporter,
 }
 
-impl Asked {
-    /// Notes who has it.
-    fn now(&self, server: &str) {
+impl InFlightRequest {
+    /// Records the server that is handling the request.
+    fn set_server(&self, server: &str) {
         server.clone_into(&mut self.server.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-/// What a reply with an error status says.
-fn refusal_in(reply: &Reply) -> ClientError {
-    refusal(&reply.server, reply.status, &reply.body)
+/// Converts a response with an error status to an error.
+fn error_from_reply(reply: &RawResponse) -> ClientError {
+    parse_error_response(&reply.server, reply.status, &reply.body)
 }
 
-/// Reads a reply to its end.
-fn whole(server: &str, reply: Response<Body>) -> Result<Reply, ureq::Error> {
+/// Reads a whole response into memory.
+fn read_response(server: &str, reply: Response<Body>) -> Result<RawResponse, ureq::Error> {
     let (head, mut body) = reply.into_parts();
-    Ok(Reply {
+    Ok(RawResponse {
         server: server.to_owned(),
         status: head.status.as_u16(),
         headers: head.headers,
@@ -449,29 +433,29 @@ fn whole(server: &str, reply: Response<Body>) -> Result<Reply, ureq::Error> {
     })
 }
 
-/// Reads a reply to its end, and writes what comes.
-fn pour(server: &str, reply: Response<Body>, into: &mut impl Write) -> Result<(), ClientError> {
+/// Copies a response body to `into` as it arrives.
+fn copy_body(server: &str, reply: Response<Body>, into: &mut impl Write) -> Result<(), ClientError> {
     let mut body = reply.into_body();
-    let (mut reader, mut piece) = (body.as_reader(), vec![0; PIECE_BYTES]);
+    let (mut reader, mut buffer) = (body.as_reader(), vec![0; CHUNK_BYTES]);
     loop {
         let lost =
             |error: io::Error| ClientError::Lost { server: server.to_owned(), reason: error.to_string() };
-        match reader.read(&mut piece).map_err(lost)? {
+        match reader.read(&mut buffer).map_err(lost)? {
             0 => return Ok(()),
-            count => into.write_all(&piece[..count]).map_err(ClientError::Kept)?,
+            count => into.write_all(&buffer[..count]).map_err(ClientError::Write)?,
         }
     }
 }
 
-/// A body that moves a progress bar as it is read.
-struct Shown<'a> {
-    left: &'a [u8],
+/// A request body that advances a progress bar as it is read.
+struct ProgressReader<'a> {
+    remaining: &'a [u8],
     bar: Option<&'a indicatif::ProgressBar>,
 }
 
-impl Read for Shown<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-        let count = self.left.read(into)?;
+        let count = self.remaining.read(into)?;
         if let Some(bar) = self.bar {
             bar.inc(count as u64);
         }

@@ -1,49 +1,38 @@
-//! Why a request got no answer that can be used, and what to do about it.
+//! Request errors, with suggested fixes.
 
 use std::io;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use shardloom_api::text::in_one_line;
+use shardloom_api::text::escape_line;
 use shardloom_api::{Code, Problem};
 
 use crate::credentials::CredentialsError;
 
-/// Why a request got no answer that can be used.
+/// The reason that a request got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No server took the request.
+    /// No server accepted the request.
     #[error("cannot reach any node ({tried}); {hint}")]
     Unreachable {
-        /// Each server and what went wrong there.
+        /// Each server that was tried, with its error.
         tried: String,
-        /// What to do about the last of them.
+        /// A suggested fix for the last error.
         hint: &'static str,
     },
-    /// The request went out and no answer came back.
+    /// The request was sent, but no response arrived.
     #[error("no response from {server} after sending the request ({reason}); it may have been executed")]
-    Lost {
-        /// The server.
-        server: String,
-        /// What went wrong.
-        reason: String,
-    },
-    /// A node refused.
+    Lost { server: String, reason: String },
+    /// A node rejected the request.
     #[error("{}{hint}", describe(.problem))]
-    Refused {
-        /// What it said.
+    Rejected {
         problem: Box<Problem>,
-        /// What to do, where that is known here.
+        /// A suggested fix, if the client knows one.
         hint: &'static str,
     },
-    /// A node answered something else.
+    /// A server sent an unexpected response.
     #[error("unexpected response from {server} ({reason}); check that it is a Shardloom node")]
-    Strange {
-        /// The server.
-        server: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    UnexpectedResponse { server: String, reason: String },
     /// A message was accepted, but waiting for its reply failed.
     #[error(
         "the message was sent; its reply will be at {location}. Do not send it again. Waiting for \
@@ -52,68 +41,64 @@ pub enum ClientError {
     ReplyPending {
         /// The path of the reply.
         location: String,
-        /// Why the last poll failed.
+        /// The error from the last poll.
         reason: String,
     },
-    /// What came cannot be written down.
+    /// The response could not be written to its destination.
     #[error("cannot write the response")]
-    Kept(#[source] io::Error),
+    Write(#[source] io::Error),
     /// The trusted certificates cannot be used.
     #[error("{path}: {reason}")]
-    Trust {
-        /// The file given.
-        path: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Trust { path: String, reason: String },
     /// The user's credentials cannot be read.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
 }
 
-/// Why a command has failed, for programs: the words that people get, and what a node said of it, or may have done.
+/// Converts a command's error to JSON. Includes the human-readable message, any details from the node, and
+/// whether the request may have been executed.
 pub fn as_json(error: &anyhow::Error) -> Value {
-    let mut told = json!({ "error": format!("{error:#}") });
+    let mut report = json!({ "error": format!("{error:#}") });
     let (code, executed, retryable) =
         match error.chain().find_map(|cause| cause.downcast_ref::<ClientError>()) {
-            Some(ClientError::Refused { problem, .. }) => {
-                told["status"] = problem.status.into();
+            Some(ClientError::Rejected { problem, .. }) => {
+                report["status"] = problem.status.into();
                 (problem.code.to_string(), problem.executed.to_string(), problem.retryable)
             }
             Some(ClientError::Unreachable { .. }) => ("unreachable".to_owned(), "no".to_owned(), true),
             Some(ClientError::Lost { .. }) => ("no-answer".to_owned(), "unknown".to_owned(), false),
             Some(ClientError::ReplyPending { location, .. }) => {
-                told["location"] = location.as_str().into();
+                report["location"] = location.as_str().into();
                 ("reply-pending".to_owned(), "unknown".to_owned(), false)
             }
-            _ => return told,
+            _ => return report,
         };
-    told["code"] = code.into();
-    told["executed"] = executed.into();
-    told["retryable"] = retryable.into();
-    told
+    report["code"] = code.into();
+    report["executed"] = executed.into();
+    report["retryable"] = retryable.into();
+    report
 }
 
 fn describe(problem: &Problem) -> String {
-    let what = if problem.detail.is_empty() { &problem.title } else { &problem.detail };
+    let message = if problem.detail.is_empty() { &problem.title } else { &problem.detail };
     let executed = match problem.executed.as_str() {
         "" | "no" => String::new(),
         other => format!(", executed: {other}"),
     };
-    format!("{} ({} {}{executed})", in_one_line(what), problem.status, problem.code)
+    format!("{} ({} {}{executed})", escape_line(message), problem.status, problem.code)
 }
 
-/// What a reply with an error status says.
-pub fn refusal(server: &str, status: u16, body: &[u8]) -> ClientError {
+/// Parses a response with an error status.
+pub fn parse_error_response(server: &str, status: u16, body: &[u8]) -> ClientError {
     let problem: Problem = match parse(server, body) {
         Ok(problem) => problem,
         Err(_) => {
             let reason = format!("status {status} with no error details");
-            return ClientError::Strange { server: server.to_owned(), reason };
+            return ClientError::UnexpectedResponse { server: server.to_owned(), reason };
         }
     };
-    let hint = match Code::of_name(&problem.code) {
-        // Other refusals of this kind say themselves what to do.
+    let hint = match Code::from_name(&problem.code) {
+        // Other `forbidden` errors already include advice.
         Code::Forbidden if problem.detail.contains(" has the role ") => {
             "; an admin can create a token with a different role using `shardloom token create --role \
              ROLE --name NAME`"
@@ -126,39 +111,39 @@ pub fn refusal(server: &str, status: u16, body: &[u8]) -> ClientError {
         Code::DeployConflict => "; retry after the other deploy finishes",
         _ => "",
     };
-    ClientError::Refused { problem: Box::new(Problem { status, ..problem }), hint }
+    ClientError::Rejected { problem: Box::new(Problem { status, ..problem }), hint }
 }
 
-/// Whether another node may do what this one explicitly did not.
-pub fn may_go_elsewhere(problem: &Problem) -> bool {
+/// Returns whether the node explicitly did not execute the request, and another node might.
+pub fn can_retry_elsewhere(problem: &Problem) -> bool {
     problem.status == 503 && problem.executed == "no"
 }
 
-/// What to do where nobody listens.
-pub const NONE_RUNS: &str = "start a node with `shardloom dev`, or specify a running node with --server";
+/// The hint for when no node is listening.
+pub const NO_NODE_HINT: &str = "start a node with `shardloom dev`, or specify a running node with --server";
 
-const UNKNOWN_HOST: &str = "cannot resolve the hostname; check --server";
+const UNKNOWN_HOST_HINT: &str = "cannot resolve the hostname; check --server";
 
-/// What to do where TLS has failed, by what its library says.
-fn hint_of_tls(said: &str) -> &'static str {
-    if said.contains("expired") || said.contains("NotValidYet") || said.contains("not valid yet") {
+/// Returns a hint for a TLS failure, based on the TLS library's message.
+fn tls_hint(message: &str) -> &'static str {
+    if message.contains("expired") || message.contains("NotValidYet") || message.contains("not valid yet") {
         "renew the node's certificate, or check this machine's clock"
-    } else if said.contains("not valid for") {
+    } else if message.contains("not valid for") {
         "set --server to a hostname listed in the node's certificate"
-    } else if said.contains("CaUsedAsEndEntity") {
+    } else if message.contains("CaUsedAsEndEntity") {
         "the node's certificate is not trusted because it is a CA certificate; the node needs a \
          certificate with CA:FALSE, signed by a CA in --ca-cert"
-    } else if said.contains("InvalidContentType") {
+    } else if message.contains("InvalidContentType") {
         "the node does not use TLS; use http:// in --server"
     } else {
         "the node's certificate is not trusted; pass its CA certificate with --ca-cert FILE"
     }
 }
 
-/// What to do about a server that gave no answer.
-pub fn hint_of(error: &ureq::Error) -> &'static str {
+/// Returns a hint for a server that did not respond.
+pub fn transport_hint(error: &ureq::Error) -> &'static str {
     match error {
-        ureq::Error::HostNotFound => UNKNOWN_HOST,
+        ureq::Error::HostNotFound => UNKNOWN_HOST_HINT,
         ureq::Error::Tls(_) | ureq::Error::Rustls(_) => {
             "the node's certificate is not trusted; pass its CA certificate with --ca-cert FILE, and set \
              --server to a hostname listed in the node's certificate"
@@ -166,10 +151,8 @@ pub fn hint_of(error: &ureq::Error) -> &'static str {
         ureq::Error::Protocol(_) => {
             "the response is not valid HTTP; if the node uses TLS, use https:// in --server"
         }
-        ureq::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-            hint_of_tls(&error.to_string())
-        }
-        ureq::Error::Io(error) if error.to_string().contains("lookup address") => UNKNOWN_HOST,
+        ureq::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => tls_hint(&error.to_string()),
+        ureq::Error::Io(error) if error.to_string().contains("lookup address") => UNKNOWN_HOST_HINT,
         ureq::Error::Http(_) => "check that the token was copied exactly: it must be one line without spaces",
         ureq::Error::Io(error)
             if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
@@ -177,11 +160,11 @@ pub fn hint_of(error: &ureq::Error) -> &'static str {
             "the server closed the connection; if the node uses TLS, use https:// in --server"
         }
         ureq::Error::Timeout(_) => "the request timed out; check the --server address and any firewall rules",
-        _ => NONE_RUNS,
+        _ => NO_NODE_HINT,
     }
 }
 
-/// Whether a transport error says that the request cannot have been carried out.
+/// Returns whether a transport error proves that the request was not executed.
 pub fn not_sent(error: &ureq::Error) -> bool {
     use std::io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
     match error {
@@ -198,10 +181,12 @@ pub fn not_sent(error: &ureq::Error) -> bool {
     }
 }
 
-/// Reads JSON out of a reply.
+/// Parses a JSON response body.
 pub fn parse<T: DeserializeOwned>(server: &str, body: &[u8]) -> Result<T, ClientError> {
-    serde_json::from_slice(body)
-        .map_err(|error| ClientError::Strange { server: server.to_owned(), reason: error.to_string() })
+    serde_json::from_slice(body).map_err(|error| ClientError::UnexpectedResponse {
+        server: server.to_owned(),
+        reason: error.to_string(),
+    })
 }
 
 #[cfg(test)]
@@ -209,8 +194,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_fits_what_is_wrong_with_a_certificate() {
-        for (said, advice) in [
+    fn hint_matches_tls_error() {
+        for (message, advice) in [
             (
                 "invalid peer certificate: certificate expired: verification time 9 (UNIX), but certificate is not valid after 8",
                 "renew the node's certificate",
@@ -223,7 +208,7 @@ mod tests {
             ("received corrupt message of type InvalidContentType", "http://"),
             ("invalid peer certificate: UnknownIssuer", "--ca-cert FILE"),
         ] {
-            assert!(hint_of_tls(said).contains(advice), "{said}");
+            assert!(tls_hint(message).contains(advice), "{message}");
         }
     }
 }

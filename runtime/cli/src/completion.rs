@@ -1,5 +1,4 @@
-//! `shardloom completion`: what a shell completes, and the manual, both from the definition of the command
-//! line itself.
+//! `shardloom completion`: generates shell completions and man pages from the CLI definition.
 
 use clap::{Args, ValueEnum};
 use clap_complete::Shell;
@@ -18,11 +17,11 @@ use super::global::Global;
   shardloom completion man | man -l -")]
 pub struct Completion {
     /// Shell to generate completions for. Use `man` to print the man pages for all commands, concatenated.
-    format: Format,
+    format: CompletionFormat,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Format {
+enum CompletionFormat {
     Bash,
     Zsh,
     Fish,
@@ -33,10 +32,10 @@ impl Completion {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let definition = clap::Command::clone(&global.definition.0);
         let text = match self.format {
-            Format::Bash => script(definition, Shell::Bash),
-            Format::Zsh => script(definition, Shell::Zsh),
-            Format::Fish => script(definition, Shell::Fish),
-            Format::Man => manual(definition)?,
+            CompletionFormat::Bash => script(definition, Shell::Bash),
+            CompletionFormat::Zsh => script(definition, Shell::Zsh),
+            CompletionFormat::Fish => script(definition, Shell::Fish),
+            CompletionFormat::Man => manual(definition)?,
         };
         global.output().print(&json!({ "text": text }), || text.clone())
     }
@@ -44,47 +43,52 @@ impl Completion {
 
 fn script(mut definition: clap::Command, shell: Shell) -> String {
     let name = definition.get_name().to_owned();
-    let hidden: Vec<String> = hidden(&definition);
+    let hidden: Vec<String> = hidden_names(&definition);
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut definition, name, &mut script);
     let script = String::from_utf8_lossy(&script).into_owned();
     if !matches!(shell, Shell::Bash) {
-        // zsh has a line for each flag, and for hidden ones, too.
-        let is_hidden = |line: &str| hidden.iter().any(|one| line.starts_with(&format!("'{one}=")));
+        // The zsh script has a line for each flag, including hidden ones.
+        let is_hidden =
+            |line: &str| hidden.iter().any(|hidden_name| line.starts_with(&format!("'{hidden_name}=")));
         return script.lines().filter(|line| !is_hidden(line)).map(|line| line.to_owned() + "\n").collect();
     }
-    // For bash, hidden flags and commands are offered with all others.
-    let offered = |line: &str| {
+    // The bash script lists hidden flags and commands along with the others.
+    let remove_hidden = |line: &str| {
         let Some((start, words)) = line.split_once("opts=\"") else { return line.to_owned() };
-        let words =
-            words.trim_end_matches('"').split(' ').filter(|word| !hidden.iter().any(|one| one == word));
+        let words = words
+            .trim_end_matches('"')
+            .split(' ')
+            .filter(|word| !hidden.iter().any(|hidden_name| hidden_name == word));
         format!("{start}opts=\"{}\"", words.collect::<Vec<_>>().join(" "))
     };
-    script.lines().map(|line| offered(line) + "\n").collect()
+    script.lines().map(|line| remove_hidden(line) + "\n").collect()
 }
 
-/// What the top of the command line has and does not show.
-fn hidden(definition: &clap::Command) -> Vec<String> {
+/// Returns the hidden top-level flags and commands.
+fn hidden_names(definition: &clap::Command) -> Vec<String> {
     let flags = definition.get_arguments().filter(|flag| flag.is_hide_set());
     let flags = flags.filter_map(|flag| flag.get_long()).map(|long| format!("--{long}"));
     let commands = definition.get_subcommands().filter(|command| command.is_hide_set());
     flags.chain(commands.map(|command| command.get_name().to_owned())).collect()
 }
 
-/// A page for the program, and one for each command.
+/// Renders one man page for the program and one for each command.
 fn manual(mut definition: clap::Command) -> anyhow::Result<String> {
     definition.build();
     let mut pages = Vec::new();
-    let mut open = vec![&definition];
-    while let Some(command) = open.pop() {
-        page(command, &mut pages)?;
-        let shown = command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help");
-        open.extend(shown.collect::<Vec<_>>().into_iter().rev());
+    let mut stack = vec![&definition];
+    while let Some(command) = stack.pop() {
+        render_page(command, &mut pages)?;
+        let visible = command
+            .get_subcommands()
+            .filter(|subcommand| !subcommand.is_hide_set() && subcommand.get_name() != "help");
+        stack.extend(visible.collect::<Vec<_>>().into_iter().rev());
     }
     Ok(String::from_utf8(pages)?)
 }
 
-fn page(command: &clap::Command, out: &mut Vec<u8>) -> anyhow::Result<()> {
+fn render_page(command: &clap::Command, out: &mut Vec<u8>) -> anyhow::Result<()> {
     let source = format!("shardloom {}", command.get_version().unwrap_or_default());
     let man = Man::new(command.clone()).manual("Shardloom").source(source);
     man.render_title(out)?;
@@ -92,11 +96,11 @@ fn page(command: &clap::Command, out: &mut Vec<u8>) -> anyhow::Result<()> {
     man.render_synopsis_section(out)?;
     man.render_description_section(out)?;
     man.render_options_section(out)?;
-    if command.get_subcommands().any(|one| !one.is_hide_set()) {
+    if command.get_subcommands().any(|subcommand| !subcommand.is_hide_set()) {
         man.render_subcommands_section(out)?;
     }
     if let Some(examples) = command.get_after_help() {
-        // Line by line, as it stands: these are commands to copy.
+        // Keep the lines verbatim, so that the commands can be copied.
         let mut roff = Roff::default();
         roff.control("SH", ["EXAMPLES"]).control("nf", []);
         for line in examples.to_string().lines().filter(|line| !matches!(*line, "Example:" | "Examples:")) {
@@ -130,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shell_completes_every_command_and_nothing_hidden() {
+    fn completes_only_visible_commands() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = script(definition(), shell);
             for word in ["deploy", "rebalance", "state-scope"] {
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_has_a_page_for_each_command_with_its_examples() {
+    fn manual_has_pages_with_examples() {
         let manual = manual(definition()).unwrap();
         let titles: Vec<&str> = manual.lines().filter(|line| line.starts_with(".TH ")).collect();
         assert!(titles[0].starts_with(".TH shardloom 1"), "{titles:?}");

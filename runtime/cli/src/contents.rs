@@ -1,4 +1,4 @@
-//! What a shard holds, to be compared: in a backup, and in a cluster.
+//! Summaries of a shard's rows, for comparing a backup with a cluster.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -10,24 +10,21 @@ use shardloom_protocol::shard_file::{ShardFileHeader, StateRow};
 
 use super::backup_dir::ShardReader;
 use super::client::{Client, ClientError};
-use super::shard_work::{PART_SILENCE_MAX, tried};
+use super::shard_work::{PART_IDLE_TIMEOUT, with_retry};
 
-/// The rows of a shard, summed up. Their order does not matter.
+/// An order-independent summary of a shard's rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Contents {
-    /// How many there are.
+pub(super) struct ShardSummary {
+    /// The number of rows.
     pub(super) rows: u64,
-    /// Whose they are.
+    /// The workloads that have rows.
     pub(super) names: BTreeSet<String>,
-    /// The digests of all rows, one over the other: no row comes twice.
-    sum: [u8; 32],
+    /// The XOR of all row digests. This is sound because no row occurs twice.
+    checksum: [u8; 32],
 }
 
-impl Contents {
-    /// Adds a row.
-    ///
-    /// # Errors
-    /// It is no workload's.
+impl ShardSummary {
+    /// Adds a row. Fails if its key does not name a workload.
     pub(super) fn add(&mut self, row: &StateRow) -> anyhow::Result<()> {
         let (name, _) = row.split_key()?;
         if !self.names.contains(name) {
@@ -38,63 +35,52 @@ impl Contents {
             .chain_update(&row.key)
             .chain_update(&row.value)
             .finalize();
-        self.sum.iter_mut().zip(digest).for_each(|(sum, byte)| *sum ^= byte);
+        self.checksum.iter_mut().zip(digest).for_each(|(sum, byte)| *sum ^= byte);
         self.rows += 1;
         Ok(())
     }
 
-    /// What a shard of a cluster holds now.
-    ///
-    /// # Errors
-    /// It cannot be read.
-    pub(super) fn of(client: &Client, shard: u32) -> anyhow::Result<Contents> {
-        Contents::of_some(client, shard, |_| true)
+    /// Summarizes the current rows of a shard in the cluster.
+    pub(super) fn fetch(client: &Client, shard: u32) -> anyhow::Result<ShardSummary> {
+        ShardSummary::fetch_filtered(client, shard, |_| true)
     }
 
-    /// The same of some workloads.
-    ///
-    /// # Errors
-    /// It cannot be read.
-    pub(super) fn of_some(
+    /// Like [`ShardSummary::fetch`], but only for the workloads that `is_included` selects.
+    pub(super) fn fetch_filtered(
         client: &Client,
         shard: u32,
-        is_meant: impl Fn(&str) -> bool,
-    ) -> anyhow::Result<Contents> {
-        tried(&format!("shard {shard}"), || {
-            let mut contents = Contents::default();
-            let take = |row: StateRow| if is_meant(row.split_key()?.0) { contents.add(&row) } else { Ok(()) };
-            read_rows(client, shard, &mut io::sink(), take)?;
+        is_included: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<ShardSummary> {
+        with_retry(&format!("shard {shard}"), || {
+            let mut contents = ShardSummary::default();
+            let on_row =
+                |row: StateRow| if is_included(row.split_key()?.0) { contents.add(&row) } else { Ok(()) };
+            read_rows(client, shard, &mut io::sink(), on_row)?;
             Ok(contents)
         })
     }
 }
 
 /// Folds the rows of a shard into a `T`. An interrupted read starts again with a new `T`.
-///
-/// # Errors
-/// `add` fails, or the shard cannot be read.
 pub(super) fn fold_rows<T: Default>(
     client: &Client,
     shard: u32,
     add: impl Fn(&mut T, StateRow) -> anyhow::Result<()>,
 ) -> anyhow::Result<T> {
-    tried(&format!("shard {shard}"), || {
+    with_retry(&format!("shard {shard}"), || {
         let mut total = T::default();
         read_rows(client, shard, &mut io::sink(), |row| add(&mut total, row))?;
         Ok(total)
     })
 }
 
-/// Reads the state of a shard of a cluster, and writes it down as it comes.
-///
-/// # Errors
-/// It cannot be read to its end, or written down.
+/// Downloads a shard's state to `into`, and summarizes it along the way.
 pub(super) fn read(
     client: &Client,
     shard: u32,
     into: &mut impl Write,
-) -> anyhow::Result<(ShardFileHeader, Contents)> {
-    let mut contents = Contents::default();
+) -> anyhow::Result<(ShardFileHeader, ShardSummary)> {
+    let mut contents = ShardSummary::default();
     let header = read_rows(client, shard, into, |row| contents.add(&row))?;
     Ok((header, contents))
 }
@@ -103,33 +89,33 @@ fn read_rows(
     client: &Client,
     shard: u32,
     into: &mut impl Write,
-    take: impl FnMut(StateRow) -> anyhow::Result<()>,
+    on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
 ) -> anyhow::Result<ShardFileHeader> {
-    let mut checked = Checked { into, reader: ShardReader::default(), take, refused: None };
-    let read = client.download(&SHARD.target(&shard.to_string(), &()), PART_SILENCE_MAX, &mut checked);
-    checked.refused.map_or(Ok(()), Err)?;
+    let mut writer = ParsingWriter { into, reader: ShardReader::default(), on_row, parse_error: None };
+    let read = client.download(&SHARD.target(&shard.to_string(), &()), PART_IDLE_TIMEOUT, &mut writer);
+    writer.parse_error.map_or(Ok(()), Err)?;
     read?;
-    // A body that ends too early is as good as an answer that did not come.
+    // A truncated body is treated like a missing response.
     let lost =
         |error: anyhow::Error| ClientError::Lost { server: "the node".into(), reason: error.to_string() };
-    let (header, _) = checked.reader.finish().map_err(lost)?;
+    let (header, _) = writer.reader.finish().map_err(lost)?;
     ensure!(header.shard.0 == shard, "requested shard {shard}, but the node sent {}", header.shard);
     Ok(header)
 }
 
-/// A shard's state that is read as it is written down.
-struct Checked<'a, W, T> {
+/// A writer that parses a shard's state as it passes through.
+struct ParsingWriter<'a, W, T> {
     into: &'a mut W,
     reader: ShardReader,
-    take: T,
-    /// Why it was not read on.
-    refused: Option<anyhow::Error>,
+    on_row: T,
+    /// The error that stopped parsing.
+    parse_error: Option<anyhow::Error>,
 }
 
-impl<W: Write, T: FnMut(StateRow) -> anyhow::Result<()>> Write for Checked<'_, W, T> {
+impl<W: Write, T: FnMut(StateRow) -> anyhow::Result<()>> Write for ParsingWriter<'_, W, T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if let Err(error) = self.reader.feed(bytes, &mut self.take) {
-            self.refused = Some(error);
+        if let Err(error) = self.reader.feed(bytes, &mut self.on_row) {
+            self.parse_error = Some(error);
             return Err(io::ErrorKind::InvalidData.into());
         }
         self.into.write_all(bytes)?;
@@ -153,8 +139,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_silence_of_a_node_is_bounded_and_not_the_time_that_a_state_takes() {
-        const SILENCE_MAX: Duration = Duration::from_secs(2);
+    fn download_has_only_idle_timeout() {
+        const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
         const PIECES: usize = 6;
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = format!("http://{}", listener.local_addr().unwrap());
@@ -166,21 +152,21 @@ mod tests {
                 assert!(request.map_while(Result::ok).any(|line| line.is_empty()), "the request has an end");
                 client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n").unwrap();
                 for _ in 0..PIECES {
-                    thread::sleep(SILENCE_MAX / 4);
+                    thread::sleep(IDLE_TIMEOUT / 4);
                     client.write_all(b"x").unwrap();
                 }
-                // And no more, until the other side has had enough.
+                // Send nothing more until the client disconnects.
                 let _ = client.read(&mut [0]);
             });
-            let mut came = Vec::new();
-            let lost = client.download("/", SILENCE_MAX, &mut came);
+            let mut received = Vec::new();
+            let lost = client.download("/", IDLE_TIMEOUT, &mut received);
             assert!(matches!(lost, Err(ClientError::Lost { .. })), "{lost:?}");
-            assert_eq!(came.len(), PIECES);
+            assert_eq!(received.len(), PIECES);
         });
     }
 
-    fn contents(rows: &[(&'static [u8], &'static [u8])]) -> Contents {
-        let mut contents = Contents::default();
+    fn contents(rows: &[(&'static [u8], &'static [u8])]) -> ShardSummary {
+        let mut contents = ShardSummary::default();
         for (key, value) in rows {
             let (key, value) = (Bytes::from_static(key), Bytes::from_static(value));
             contents.add(&StateRow { key, value }).unwrap();
@@ -189,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn contents_are_the_same_in_any_order_and_others_with_another_row() {
+    fn summary_depends_on_rows_not_order() {
         let rows: [(&[u8], &[u8]); 2] = [(b"\x01aX", b"1"), (b"\x01bX", b"2")];
         let both = contents(&rows);
         assert_eq!(both, contents(&[rows[1], rows[0]]));

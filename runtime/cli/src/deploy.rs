@@ -1,4 +1,4 @@
-//! `shardloom deploy`: uploads by digest, then switches the workload on all nodes.
+//! `shardloom deploy`: uploads components by digest, then switches the workload on all nodes.
 
 use std::path::{Path, PathBuf};
 
@@ -9,16 +9,16 @@ use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
 use shardloom_api::manifest::Manifest;
 use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
 use shardloom_protocol::digest::Digest;
-use shardloom_sharding::canary::Share;
+use shardloom_sharding::canary::CanaryShare;
 
-use super::build::up_to_date;
-use super::client::{Answer, Client, ClientError, Outgoing, SLOW};
+use super::build::build_if_needed;
+use super::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use super::deploy_options::DeployOptions;
 use super::global::Global;
 use super::project::Project;
 use super::{differences, progress};
 
-/// The largest file that is sent at all; nodes have their own, lower limit.
+/// The largest file that the CLI uploads. Nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// Deploy a component as a workload.
@@ -53,10 +53,10 @@ pub struct Deploy {
     #[arg(long, value_name = "FILE")]
     shard_function: Option<PathBuf>,
     /// Configuration value that the handler can read. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value)]
     config: Vec<(String, String)>,
     /// Resource limit, such as `deadline_ms` or `memory_bytes`. Can be repeated.
-    #[arg(long, value_name = "LIMIT=NUMBER", value_parser = pair)]
+    #[arg(long, value_name = "LIMIT=NUMBER", value_parser = parse_key_value)]
     limit: Vec<(String, String)>,
     #[command(flatten)]
     options: DeployOptions,
@@ -64,12 +64,12 @@ pub struct Deploy {
     ///
     /// The other shards keep the current version until you run `shardloom promote` or `shardloom rollback`.
     #[arg(long, value_name = "PERCENT")]
-    canary: Option<Share>,
+    canary: Option<CanaryShare>,
     /// Allow only nodes with this label to own shards. Can be repeated.
     ///
     /// The requirement affects all workloads, because all workloads use the same shards. Nodes without the
     /// label can still hold replicas. Deploying again without this flag removes the requirement.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "canary")]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value, conflicts_with = "canary")]
     require_label: Vec<(String, String)>,
     /// Deploy even if the component has imports that the runtime does not provide. A call fails only if it
     /// uses a missing import.
@@ -84,7 +84,7 @@ impl Deploy {
             let number: u64 = value.parse().with_context(|| format!("--limit {key}={value}"))?;
             Ok((key, number))
         };
-        let now = DeployOptions {
+        let flags = DeployOptions {
             allow_missing_imports: self.allow_missing_imports,
             config: self.config.into_iter().collect(),
             limits: self.limit.into_iter().map(limit).collect::<anyhow::Result<_>>()?,
@@ -92,15 +92,18 @@ impl Deploy {
         };
         let (name, component, options) = if self.file.is_dir() {
             let project = Project::open(&self.file)?;
-            let component =
-                if self.no_build { project.component(&self.file) } else { up_to_date(&self.file, &project)? };
+            let component = if self.no_build {
+                project.component_path(&self.file)
+            } else {
+                build_if_needed(&self.file, &project)?
+            };
             if !component.exists() {
                 bail!("{0} not found; run `shardloom build {1}`", component.display(), self.file.display());
             }
-            (self.name.unwrap_or(project.name), component, project.deploy.with(now)?)
+            (self.name.unwrap_or(project.name), component, project.deploy.merge(flags)?)
         } else {
-            let name = self.name.map_or_else(|| named_after(&self.file), Ok)?;
-            (name, self.file, now)
+            let name = self.name.map_or_else(|| name_from_file(&self.file), Ok)?;
+            (name, self.file, flags)
         };
         let labels = self.require_label.into_iter().collect();
         let deployed = deploy(&client, &name, &component, options, |mut manifest| {
@@ -109,17 +112,17 @@ impl Deploy {
             manifest.spec.shard_function = shard_function.transpose()?;
             Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
         })?;
-        global.output().print(&deployed.json, || told(&deployed.value))?;
-        // Programs find it in the reply.
+        global.output().print(&deployed.json, || format_result(&deployed.value))?;
+        // The JSON output already includes the differences.
         if !global.output().is_json() {
-            differences::say(&deployed.value);
+            differences::print(&deployed.value);
         }
         Ok(())
     }
 }
 
-/// What a deploy has come to, in words.
-pub(super) fn told(deployed: &Deployed) -> String {
+/// Formats the result of a deploy.
+pub(super) fn format_result(deployed: &Deployed) -> String {
     let Deployed { name, version, canary, confirmed_by, .. } = deployed;
     let confirmed = format!("confirmed by {} node(s)", confirmed_by.len());
     match canary {
@@ -135,72 +138,67 @@ pub(super) fn told(deployed: &Deployed) -> String {
     }
 }
 
-/// Uploads a component, and has all nodes switch to it; `add` says what its options do not.
-///
-/// # Errors
-/// If the component cannot be read, or the cluster does not take it.
+/// Uploads a component and switches all nodes to it. `customize` sets the manifest fields that `options` does
+/// not cover.
 pub(super) fn deploy(
     client: &Client,
     name: &str,
     component: &Path,
     options: DeployOptions,
-    add: impl FnOnce(Manifest) -> anyhow::Result<Manifest>,
-) -> anyhow::Result<Answer<Deployed>> {
-    // What is wrong with the options is said before anything is sent.
-    options.clone().spec(Digest::default())?;
+    customize: impl FnOnce(Manifest) -> anyhow::Result<Manifest>,
+) -> anyhow::Result<ApiResponse<Deployed>> {
+    // Validate the options before sending anything.
+    options.clone().into_spec(Digest::default())?;
     let query = UploadQuery { allow_missing_imports: options.allow_missing_imports };
-    let spec = options.spec(upload(client, component, &query)?)?;
-    let manifest = add(Manifest { spec, ..Manifest::default() })?;
-    let wait = progress::wait(format!("compiling and validating {name} on every node"));
-    let deployed = client.ask(&DEPLOY, name, &(), &manifest, SLOW);
+    let spec = options.into_spec(upload(client, component, &query)?)?;
+    let manifest = customize(Manifest { spec, ..Manifest::default() })?;
+    let wait = progress::spinner(format!("compiling and validating {name} on every node"));
+    let deployed = client.request(&DEPLOY, name, &(), &manifest, LONG_TIMEOUT);
     wait.finish_and_clear();
     Ok(deployed?)
 }
 
 /// Uploads a component and returns its digest.
 pub(super) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyhow::Result<Digest> {
-    let shown = file.display();
-    let size = std::fs::metadata(file).with_context(|| shown.to_string())?.len();
+    let display_path = file.display();
+    let size = std::fs::metadata(file).with_context(|| display_path.to_string())?.len();
     if size > FILE_BYTES_MAX {
-        bail!("{shown} is too large to be a component ({size} bytes)");
+        bail!("{display_path} is too large to be a component ({size} bytes)");
     }
-    let bytes = std::fs::read(file).with_context(|| shown.to_string())?;
+    let bytes = std::fs::read(file).with_context(|| display_path.to_string())?;
     if bytes.is_empty() {
-        bail!("{shown} is empty");
+        bail!("{display_path} is empty");
     }
     let digest = Digest(Sha256::digest(&bytes).into());
-    send(client, &digest, &bytes, query).with_context(|| shown.to_string())?;
+    upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
     Ok(digest)
 }
 
-/// Sends the bytes of a component.
-///
-/// # Errors
-/// If the cluster does not take it.
-pub(super) fn send(
+/// Uploads the bytes of a component.
+pub(super) fn upload_bytes(
     client: &Client,
     digest: &Digest,
     bytes: &[u8],
     query: &UploadQuery,
 ) -> Result<(), ClientError> {
     let bar = progress::upload(bytes.len());
-    let outgoing = Outgoing::of(&UPLOAD, &digest.to_string(), query)
+    let outgoing = OutgoingRequest::for_endpoint(&UPLOAD, &digest.to_string(), query)
         .header("content-type", "application/wasm")
         .body(bytes)
-        .deadline(SLOW)
+        .deadline(LONG_TIMEOUT)
         .progress(bar.clone());
-    let sent = client.answer::<Uploaded>(outgoing);
+    let sent = client.send_json::<Uploaded>(outgoing);
     bar.finish_and_clear();
     sent.map(drop)
 }
 
-fn named_after(file: &Path) -> anyhow::Result<String> {
+fn name_from_file(file: &Path) -> anyhow::Result<String> {
     let stem = file.file_stem().and_then(|stem| stem.to_str());
     stem.map(str::to_owned)
         .with_context(|| format!("cannot derive a workload name from {}; pass --name", file.display()))
 }
 
-pub(super) fn pair(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("expected KEY=VALUE".into()),
@@ -212,14 +210,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_may_hold_equal_signs() {
-        assert_eq!(pair("a=b=c"), Ok(("a".into(), "b=c".into())));
-        assert!(pair("=b").is_err());
-        assert!(pair("a").is_err());
+    fn values_may_contain_equals_sign() {
+        assert_eq!(parse_key_value("a=b=c"), Ok(("a".into(), "b=c".into())));
+        assert!(parse_key_value("=b").is_err());
+        assert!(parse_key_value("a").is_err());
     }
 
     #[test]
-    fn a_workload_is_named_after_its_file() {
-        assert_eq!(named_after(Path::new("x/word-count.wasm")).unwrap(), "word-count");
+    fn name_defaults_to_file_stem() {
+        assert_eq!(name_from_file(Path::new("x/word-count.wasm")).unwrap(), "word-count");
     }
 }

@@ -1,7 +1,7 @@
-//! A [`WorkloadSpec`] as people write it: the flags of `deploy`, which are the keys of `[deploy]` in
-//! `shardloom.toml` as well.
+//! The user-facing form of a [`WorkloadSpec`]: the flags of `deploy`, which are also the keys of `[deploy]`
+//! in `shardloom.toml`.
 //!
-//! An option that is named as a field of the spec goes there by itself.
+//! An option with the same name as a spec field is copied to that field automatically.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -11,12 +11,14 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shardloom_api::manifest::Manifest;
-use shardloom_protocol::admission::{Callers, HostName, KeyLimit};
+use shardloom_protocol::admission::{AuthMode, HostName, KeyLimit};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::origin::Origin;
-use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, StateScope, WorkloadLimits, WorkloadSpec};
+use shardloom_protocol::workload::{
+    BodyMode, HttpSpec, InstanceReuse, StateScope, WorkloadLimits, WorkloadSpec,
+};
 
 use super::timeout::Timeout;
 
@@ -66,7 +68,7 @@ pub(super) struct DeployOptions {
     /// token's audience must be the workload name. Use `jwt:ISSUER#AUDIENCE` for a different audience.
     #[arg(long, value_name = "open|token|jwt:ISSUER")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) callers: Option<Callers>,
+    pub(super) callers: Option<AuthMode>,
     /// Reject client calls to this method or path. Can be repeated.
     ///
     /// Timers can still call it, and so can messages that workloads send. For a `wasi:http` component, a path
@@ -129,43 +131,39 @@ pub(super) struct DeployOptions {
     pub(super) limits: BTreeMap<String, u64>,
 }
 
-/// Whether nothing is said.
+/// Returns whether an option has its default value.
 pub(super) fn is_unset<T: Default + PartialEq>(option: &T) -> bool {
     *option == T::default()
 }
 
 impl DeployOptions {
-    /// These, and `over` over them: its lists and tables add to these, and its other values replace these.
-    ///
-    /// # Errors
-    /// If an option does not read back as it is written.
-    pub(super) fn with(self, over: DeployOptions) -> anyhow::Result<DeployOptions> {
+    /// Merges `overrides` into these options. Lists and tables are extended, and other values are replaced.
+    /// Fails if an option does not round-trip through JSON.
+    pub(super) fn merge(self, overrides: DeployOptions) -> anyhow::Result<DeployOptions> {
         let mut all = serde_json::to_value(self)?;
-        for (name, value) in serde_json::Map::deserialize(serde_json::to_value(over)?)? {
+        for (name, value) in serde_json::Map::deserialize(serde_json::to_value(overrides)?)? {
             match (&mut all[name], value) {
                 (Value::Array(list), Value::Array(more)) => list.extend(more),
                 (Value::Object(table), Value::Object(more)) => table.extend(more),
-                (place, value) => *place = value,
+                (slot, value) => *slot = value,
             }
         }
         Ok(DeployOptions::deserialize(all)?)
     }
 
-    /// What a deploy of this component consists of.
-    ///
-    /// # Errors
-    /// If what is said is for components of wasi:http alone, and this is none, or there is no such limit.
-    pub(super) fn spec(mut self, component: Digest) -> anyhow::Result<WorkloadSpec> {
-        // What the spec has in another form, or not at all, is taken out.
+    /// Builds the workload spec for `component`. Fails on an unknown limit, or if a `wasi:http` option is set
+    /// without `key_from`.
+    pub(super) fn into_spec(mut self, component: Digest) -> anyhow::Result<WorkloadSpec> {
+        // Take out the options that have a different form in the spec, or no counterpart.
         let limits = WorkloadLimits::deserialize(json!(take(&mut self.limits))).context("invalid limit")?;
-        let reuse = if take(&mut self.reuse) { Reuse::Always } else { Reuse::Never };
-        let bodies = if take(&mut self.stream) { Bodies::Streamed } else { Bodies::Whole };
+        let reuse = if take(&mut self.reuse) { InstanceReuse::Always } else { InstanceReuse::Never };
+        let bodies = if take(&mut self.stream) { BodyMode::Streamed } else { BodyMode::Whole };
         let http = match self.key_from.take() {
             Some(key_from) => Some(HttpSpec { key_from, reuse, bodies }),
-            None if reuse == Reuse::Always => {
+            None if reuse == InstanceReuse::Always => {
                 bail!("--reuse requires a wasi:http component and --key-from (`key_from` in shardloom.toml)")
             }
-            None if bodies == Bodies::Streamed => {
+            None if bodies == BodyMode::Streamed => {
                 bail!("--stream requires a wasi:http component and --key-from (`key_from` in shardloom.toml)")
             }
             None => None,
@@ -173,7 +171,7 @@ impl DeployOptions {
         let timeout_ms = self.timeout.take().map(|timeout| timeout.ms);
         self.allow_missing_imports = false;
 
-        // The rest is read as a node reads it, so an option that no field has is an error.
+        // Parse the rest as a node would, so that an option without a matching field is an error.
         let mut rest = serde_json::to_value(self)?;
         rest["component"] = json!(component);
         Ok(WorkloadSpec { limits, http, timeout_ms, ..Manifest::deserialize(rest)?.spec })
@@ -187,48 +185,52 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_add_to_the_lists_of_the_file_and_replace_its_values() {
+    fn flags_extend_lists_and_replace_values() {
         let file = "callers = 'token'\nhost_only = ['a']\ntimeout = '1s'\nallow_missing_imports = true";
         let file: DeployOptions = toml::from_str(file).unwrap();
         let line = ["deploy", "--callers", "open", "--host-only", "b"];
         let flags = DeployOptions::augment_args(Command::new("deploy")).get_matches_from(line);
-        let all = file.with(DeployOptions::from_arg_matches(&flags).unwrap()).unwrap();
+        let all = file.merge(DeployOptions::from_arg_matches(&flags).unwrap()).unwrap();
         assert!(all.allow_missing_imports);
         let host_only = ["a", "b"].map(str::to_owned).into();
         let expected = WorkloadSpec { host_only, timeout_ms: Some(1_000), ..WorkloadSpec::default() };
-        assert_eq!(all.spec(Digest::default()).unwrap(), expected);
+        assert_eq!(all.into_spec(Digest::default()).unwrap(), expected);
     }
 
     #[test]
-    fn what_is_said_now_goes_over_what_the_directory_says() {
+    fn flags_override_project_file() {
         let text = "key_from = \"path:1\"\ngrants = [\"http:a\"]\n[config]\ncolour = \"blue\"\nsize = \"1\"";
         let file: DeployOptions = toml::from_str(text).unwrap();
-        let now = DeployOptions {
+        let flags = DeployOptions {
             reuse: true,
             grants: vec!["http:b".parse().unwrap()],
             config: [("colour".to_owned(), "red".to_owned())].into(),
             ..DeployOptions::default()
         };
         let component = Digest([7; 32]);
-        let spec = file.with(now).unwrap().spec(component).unwrap();
+        let spec = file.merge(flags).unwrap().into_spec(component).unwrap();
         let settings =
             [("colour", "red"), ("size", "1")].map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let http =
-            HttpSpec { key_from: "path:1".parse().unwrap(), reuse: Reuse::Always, bodies: Bodies::Whole };
+        let http = HttpSpec {
+            key_from: "path:1".parse().unwrap(),
+            reuse: InstanceReuse::Always,
+            bodies: BodyMode::Whole,
+        };
         let expected = WorkloadSpec {
             config: settings.into(),
             grants: ["http:a", "http:b"].map(|grant| grant.parse().unwrap()).into(),
             http: Some(http),
-            ..WorkloadSpec::of(component)
+            ..WorkloadSpec::new(component)
         };
         assert_eq!(spec, expected);
-        let odd = DeployOptions { limits: [("patience".to_owned(), 1)].into(), ..DeployOptions::default() };
-        assert!(format!("{:#}", odd.spec(component).unwrap_err()).contains("patience"));
+        let unknown_limit =
+            DeployOptions { limits: [("patience".to_owned(), 1)].into(), ..DeployOptions::default() };
+        assert!(format!("{:#}", unknown_limit.into_spec(component).unwrap_err()).contains("patience"));
         let reused = DeployOptions { reuse: true, ..DeployOptions::default() };
-        assert!(reused.spec(component).is_err());
+        assert!(reused.into_spec(component).is_err());
         let streamed = DeployOptions { stream: true, ..DeployOptions::default() };
-        assert!(streamed.clone().spec(component).is_err());
+        assert!(streamed.clone().into_spec(component).is_err());
         let keyed = DeployOptions { key_from: Some("path:1".parse().unwrap()), ..streamed };
-        assert_eq!(keyed.spec(component).unwrap().http.unwrap().bodies, Bodies::Streamed);
+        assert_eq!(keyed.into_spec(component).unwrap().http.unwrap().bodies, BodyMode::Streamed);
     }
 }

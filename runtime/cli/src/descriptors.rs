@@ -1,10 +1,10 @@
-//! File descriptors: how many this process may have open.
+//! The process's limit on open file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises this process's limit as far as the system lets it: the usual 1,024 are there for old programs.
+/// Raises the soft limit to the hard limit. The usual default of 1,024 exists only for old programs.
 pub fn raise_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    // What cannot be had is done without.
+    // If this fails, continue with the current limit.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }

@@ -1,60 +1,69 @@
-//! Says what a deploy has changed against the version that was deployed before: a deploy says everything anew, so whatever it leaves out is gone.
+//! Reports how a deploy differs from the previous version. A deploy inherits nothing, so any setting that it
+//! omits is removed.
 
 use std::fmt::Write;
 
-use shardloom_api::text::in_one_line;
+use shardloom_api::text::escape_line;
 use shardloom_api::workloads::{Deploy, Difference, SettingChange, VersionChange};
 
 use super::output;
 
-/// The component has its own name among the settings. To bring another one is what deploys are for.
+/// The setting name of the component itself. It is not reported, because changing it is the purpose of a
+/// deploy.
 const COMPONENT: &str = "component";
 
-/// Says on standard error what a deploy has changed and what else there is to know, if anything: scripts read standard output.
-pub(super) fn say(deployed: &Deploy) {
-    deployed.notes.iter().for_each(output::say);
-    if let Some(words) = told(deployed) {
-        output::say(words);
+/// Prints a deploy's notes and changed settings, if any, to standard error, because scripts read standard
+/// output.
+pub(super) fn print(deployed: &Deploy) {
+    deployed.notes.iter().for_each(output::print_stderr);
+    if let Some(message) = format_deploy(deployed) {
+        output::print_stderr(message);
     }
 }
 
-/// What has changed by going back to an earlier version; nothing where that is its component alone.
-pub(super) fn by_rollback(changed: &VersionChange) -> Option<String> {
-    let settings: Vec<String> =
-        changed.differences.iter().filter(|one| one.setting != COMPONENT).map(line).collect();
-    let unlike = format!("changes from version {}:\n  ", changed.before);
-    (!settings.is_empty()).then(|| unlike + &settings.join("\n  "))
+/// Formats the settings that a rollback changed. Returns `None` if only the component changed.
+pub(super) fn format_rollback(changed: &VersionChange) -> Option<String> {
+    let settings: Vec<String> = changed
+        .differences
+        .iter()
+        .filter(|difference| difference.setting != COMPONENT)
+        .map(format_difference)
+        .collect();
+    let header = format!("changes from version {}:\n  ", changed.before);
+    (!settings.is_empty()).then(|| header + &settings.join("\n  "))
 }
 
-fn told(deployed: &Deploy) -> Option<String> {
+fn format_deploy(deployed: &Deploy) -> Option<String> {
     let Deploy { name, version, .. } = deployed;
     let (against, differences) =
         (deployed.against.filter(|_| !deployed.unchanged)?, deployed.differences.as_ref()?);
     if differences.is_empty() {
         return Some(format!("version {version} has the same component and settings as version {against}"));
     }
-    let settings: Vec<&Difference> = differences.iter().filter(|one| one.setting != COMPONENT).collect();
+    let settings: Vec<&Difference> =
+        differences.iter().filter(|difference| difference.setting != COMPONENT).collect();
     if settings.is_empty() {
         return None;
     }
-    let mut words = format!("changes from version {against}:");
-    for one in &settings {
-        let _ = write!(words, "\n  {}", line(one));
+    let mut message = format!("changes from version {against}:");
+    for difference in &settings {
+        let _ = write!(message, "\n  {}", format_difference(difference));
     }
-    if settings.iter().any(|one| one.change == SettingChange::Removed) {
+    if settings.iter().any(|difference| difference.change == SettingChange::Removed) {
         let _ = write!(
-            words,
+            message,
             "\nDeploys do not inherit settings. To keep a setting, pass it every time or add it to \
              shardloom.toml. Run `shardloom rollback {name}` to return to version {against}"
         );
     }
-    Some(words)
+    Some(message)
 }
 
-fn line(one: &Difference) -> String {
-    let shown = |text: &Option<String>| text.as_deref().map(|text| in_one_line(text).into_owned());
-    let (setting, before, after) = (in_one_line(&one.setting), shown(&one.before), shown(&one.after));
-    match (&one.change, before.as_deref(), after.as_deref()) {
+fn format_difference(difference: &Difference) -> String {
+    let escape = |text: &Option<String>| text.as_deref().map(|text| escape_line(text).into_owned());
+    let (setting, before, after) =
+        (escape_line(&difference.setting), escape(&difference.before), escape(&difference.after));
+    match (&difference.change, before.as_deref(), after.as_deref()) {
         (SettingChange::Removed, None | Some("yes"), _) => format!("{setting} removed"),
         (SettingChange::Removed, Some(before), _) => format!("{setting} removed (was {before})"),
         (SettingChange::Added, _, None | Some("yes")) => format!("{setting} added"),
@@ -70,12 +79,12 @@ mod tests {
 
     use super::*;
 
-    fn words(reply: Value) -> Option<String> {
-        told(&serde_json::from_value(reply).unwrap())
+    fn format_reply(reply: Value) -> Option<String> {
+        format_deploy(&serde_json::from_value(reply).unwrap())
     }
 
     #[test]
-    fn each_setting_that_goes_comes_or_differs_is_told() {
+    fn reports_each_changed_setting() {
         let reply = json!({ "name": "shop", "version": 3, "against": 2, "differences": [
             { "setting": "component", "change": "changed", "before": "a", "after": "b" },
             { "setting": "config tone", "change": "removed" },
@@ -96,16 +105,16 @@ mod tests {
   require-label disk added: nvme
 Deploys do not inherit settings. To keep a setting, pass it every time or add it to shardloom.toml. \
 Run `shardloom rollback shop` to return to version 2";
-        assert_eq!(words(reply).as_deref(), Some(expected));
+        assert_eq!(format_reply(reply).as_deref(), Some(expected));
     }
 
     #[test]
-    fn a_first_deploy_another_component_and_an_older_node_need_no_words() {
+    fn silent_without_setting_changes() {
         let other = json!([{ "setting": "component", "change": "changed", "before": "a", "after": "b" }]);
-        assert_eq!(words(json!({ "version": 2, "against": 1, "differences": other })), None);
-        assert_eq!(words(json!({ "version": 1, "against": null, "differences": null })), None);
-        assert_eq!(words(json!({ "version": 2 })), None);
-        let same = words(json!({ "version": 2, "against": 1, "differences": [] }));
+        assert_eq!(format_reply(json!({ "version": 2, "against": 1, "differences": other })), None);
+        assert_eq!(format_reply(json!({ "version": 1, "against": null, "differences": null })), None);
+        assert_eq!(format_reply(json!({ "version": 2 })), None);
+        let same = format_reply(json!({ "version": 2, "against": 1, "differences": [] }));
         assert!(same.unwrap().contains("the same component and settings as version 1"));
     }
 }

@@ -1,4 +1,4 @@
-//! `shardloom endpoints`: every address of every node.
+//! `shardloom endpoints`: lists the addresses of all nodes.
 
 use clap::Args;
 use shardloom_api::nodes::{ADDRESSES, Address};

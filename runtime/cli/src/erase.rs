@@ -1,11 +1,11 @@
-//! `shardloom erase`: one object is forgotten.
+//! `shardloom erase`: deletes one object.
 
 use clap::Args;
 use shardloom_api::objects::{self, ERASE};
 
-use super::client::SLOW;
+use super::client::LONG_TIMEOUT;
 use super::global::Global;
-use super::question::{self, Reader};
+use super::prompt::{self, PromptMode};
 
 /// Delete an object and its data.
 ///
@@ -30,12 +30,13 @@ pub struct Erase {
 impl Erase {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let (client, Erase { workload, key, yes }) = (global.client()?, self);
-        if Reader::of(yes) == Reader::Person {
-            question::go_on(&format!(
+        if PromptMode::detect(yes) == PromptMode::Interactive {
+            prompt::confirm(&format!(
                 "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
             ))?;
         }
-        let erased = client.ask(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, SLOW)?;
+        let erased =
+            client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
         global.output().print(&erased.json, || match erased.value.kept_anything {
             true => format!("erased {key} from {workload}"),
             false => {

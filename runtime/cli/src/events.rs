@@ -1,4 +1,4 @@
-//! `shardloom events`: what has happened in the cluster, and what happens.
+//! `shardloom events`: shows past cluster events, and optionally follows new ones.
 
 use std::io::{self, Write};
 use std::thread;
@@ -7,21 +7,21 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::Value;
+use shardloom_api::entry_time::Entry;
 use shardloom_api::events::{EVENTS, EventQuery, GAP};
-use shardloom_api::moment::Entry;
-use shardloom_api::text::in_one_line;
+use shardloom_api::text::escape_line;
 use shardloom_control::Event;
 
-use super::client::{Client, ClientError, Patience, QUICK};
+use super::client::{Client, ClientError, SHORT_TIMEOUT, StreamTimeouts};
 use super::global::Global;
-use super::logs::nodes;
+use super::logs::node_urls;
 use super::output;
-use super::screen::{Tone, painted};
+use super::terminal::{LineStyle, colorize};
 
-/// The pause before the nodes are asked again when none of them answers.
-const RETRY: Duration = Duration::from_secs(1);
-/// A node that sends nothing for so long is gone: it sends a comment more often.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The delay before retrying when no node responds.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The idle time after which a node is considered down. Nodes send keep-alive comments more often than this.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Show cluster events.
 ///
@@ -48,27 +48,27 @@ pub struct Events {
     about: Option<String>,
 }
 
-/// Which events are shown. That some are missing is always told.
+/// Selects the events to show. Gap events are always shown.
 #[derive(Default)]
-struct Wanted {
+struct EventFilter {
     types: Vec<String>,
     about: Option<String>,
 }
 
-impl Wanted {
-    fn has(&self, event: &Value) -> bool {
+impl EventFilter {
+    fn matches(&self, event: &Value) -> bool {
         let kind = event["type"].as_str().unwrap_or_default();
         let is_type = self.types.is_empty() || self.types.iter().any(|wanted| wanted == kind);
-        kind == GAP || is_type && self.about.as_ref().is_none_or(|name| names(event, name))
+        kind == GAP || is_type && self.about.as_ref().is_none_or(|name| mentions(event, name))
     }
 }
 
-/// Whether a value of the event is this name, or one in it is.
-fn names(value: &Value, name: &str) -> bool {
+/// Returns whether `value`, or any value nested in it, equals `name`.
+fn mentions(value: &Value, name: &str) -> bool {
     match value {
         Value::String(text) => text == name,
-        Value::Array(all) => all.iter().any(|value| names(value, name)),
-        Value::Object(fields) => fields.iter().any(|(field, value)| field != "type" && names(value, name)),
+        Value::Array(all) => all.iter().any(|value| mentions(value, name)),
+        Value::Object(fields) => fields.iter().any(|(field, value)| field != "type" && mentions(value, name)),
         _ => false,
     }
 }
@@ -79,55 +79,56 @@ impl Events {
         let json = global.output().is_json();
         let mut servers = client.servers().to_vec();
         if self.follow {
-            // Where the one that is asked goes away, the others go on.
-            servers.extend(nodes(&client)?.into_keys());
+            // Add the other nodes, to fail over to if the current one goes down.
+            servers.extend(node_urls(&client)?.into_keys());
         }
-        let wanted = Wanted { types: self.types, about: self.about };
-        let (out, begun, last) = (io::stdout().lock(), Vec::new(), self.since);
-        let mut shown = Shown { out, json, wanted, begun, last, cut_off: false };
+        let filter = EventFilter { types: self.types, about: self.about };
+        let (out, partial_line, last) = (io::stdout().lock(), Vec::new(), self.since);
+        let mut printer = EventPrinter { out, json, filter, partial_line, last, reported_outage: false };
         if !self.follow {
-            return ask(&client, &servers, &mut shown, Some(QUICK)).map_err(plainly);
+            return stream_events(&client, &servers, &mut printer, Some(SHORT_TIMEOUT))
+                .map_err(unwrap_write_error);
         }
         loop {
-            match ask(&client, &servers, &mut shown, None) {
-                // It has ended, or died: another goes on where it was.
+            match stream_events(&client, &servers, &mut printer, None) {
+                // The node closed the stream or died. Resume on another from the last event.
                 Ok(()) | Err(ClientError::Lost { .. }) => {}
                 Err(error @ ClientError::Unreachable { .. }) => {
-                    if !std::mem::replace(&mut shown.cut_off, true) {
-                        output::say(format!("shardloom: {error}. Retrying until a node responds"));
+                    if !std::mem::replace(&mut printer.reported_outage, true) {
+                        output::print_stderr(format!("shardloom: {error}. Retrying until a node responds"));
                     }
                 }
-                Err(error) => return Err(plainly(error)),
+                Err(error) => return Err(unwrap_write_error(error)),
             }
-            shown.begun.clear();
-            thread::sleep(RETRY);
+            printer.partial_line.clear();
+            thread::sleep(RETRY_DELAY);
         }
     }
 }
 
-/// That nobody reads what is shown any more is told as what it is.
-fn plainly(error: ClientError) -> anyhow::Error {
+/// Unwraps an output error, so that a closed pipe is recognized as such.
+fn unwrap_write_error(error: ClientError) -> anyhow::Error {
     match error {
-        ClientError::Kept(error) => error.into(),
+        ClientError::Write(error) => error.into(),
         error => error.into(),
     }
 }
 
-/// Follows the first node that answers, from the last event on.
-fn ask(
+/// Streams events from the first node that responds, resuming after the last event seen.
+fn stream_events(
     client: &Client,
     servers: &[String],
-    shown: &mut Shown<impl Write>,
+    printer: &mut EventPrinter<impl Write>,
     deadline: Option<Duration>,
 ) -> Result<(), ClientError> {
     let (mut tried, mut hint) = (Vec::new(), "");
     for server in servers {
-        let path = EVENTS.target("", &EventQuery { since: shown.last, follow: deadline.is_none() });
-        let silence = if deadline.is_none() { Some(SILENCE_MAX) } else { None };
-        match client.follow(server, &path, Patience { whole: deadline, silence }, shown) {
-            Err(ClientError::Unreachable { tried: reason, hint: why }) => {
+        let path = EVENTS.target("", &EventQuery { since: printer.last, follow: deadline.is_none() });
+        let silence = if deadline.is_none() { Some(IDLE_TIMEOUT) } else { None };
+        match client.follow(server, &path, StreamTimeouts { total: deadline, idle: silence }, printer) {
+            Err(ClientError::Unreachable { tried: reason, hint: server_hint }) => {
                 tried.push(reason);
-                hint = why;
+                hint = server_hint;
             }
             other => return other,
         }
@@ -135,25 +136,25 @@ fn ask(
     Err(ClientError::Unreachable { tried: tried.join("; "), hint })
 }
 
-/// Takes the stream apart, shows each event as it comes, and remembers the last.
-struct Shown<W> {
+/// Parses the event stream, prints each event as it arrives, and remembers the last index.
+struct EventPrinter<W> {
     out: W,
     json: bool,
-    wanted: Wanted,
-    begun: Vec<u8>,
+    filter: EventFilter,
+    partial_line: Vec<u8>,
     last: Option<u64>,
-    /// Whether no node answers, and people know it.
-    cut_off: bool,
+    /// Whether the user has been told that no node responds.
+    reported_outage: bool,
 }
 
-impl<W: Write> Write for Shown<W> {
+impl<W: Write> Write for EventPrinter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.cut_off = false;
+        self.reported_outage = false;
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.begun.extend_from_slice(part);
-            if self.begun.last() == Some(&b'\n') {
-                let line = std::mem::take(&mut self.begun);
-                self.line(String::from_utf8_lossy(&line).trim_end())?;
+            self.partial_line.extend_from_slice(part);
+            if self.partial_line.last() == Some(&b'\n') {
+                let line = std::mem::take(&mut self.partial_line);
+                self.handle_line(String::from_utf8_lossy(&line).trim_end())?;
             }
         }
         Ok(bytes.len())
@@ -164,60 +165,60 @@ impl<W: Write> Write for Shown<W> {
     }
 }
 
-impl<W: Write> Shown<W> {
-    /// Shows what a `data` line holds; the others only frame it.
-    fn line(&mut self, line: &str) -> io::Result<()> {
+impl<W: Write> EventPrinter<W> {
+    /// Prints the event in a `data` line. Other lines are only framing.
+    fn handle_line(&mut self, line: &str) -> io::Result<()> {
         let Some(data) = line.strip_prefix("data: ") else { return Ok(()) };
         let Ok(event) = serde_json::from_str::<Value>(data) else { return Ok(()) };
         self.last = event["index"].as_u64().or(self.last);
-        if !self.wanted.has(&event) {
+        if !self.filter.matches(&event) {
             return Ok(());
         }
         match self.json {
             true => writeln!(self.out, "{data}")?,
-            false => writeln!(self.out, "{}", painted(&told(&event), |_| tone(&event)))?,
+            false => writeln!(self.out, "{}", colorize(&format_event(&event), |_| tone(&event)))?,
         }
         self.out.flush()
     }
 }
 
-/// How much an event matters: something has failed, or is out of the ordinary.
-fn tone(event: &Value) -> Tone {
+/// Returns the highlight for an event, depending on whether it is a failure or is unusual.
+fn tone(event: &Value) -> LineStyle {
     match event["type"].as_str() {
-        Some("weigher-failed") => Tone::Failure,
-        Some(GAP | "member-standing" | "member-removed" | "rolled-back") => Tone::Warning,
-        _ => Tone::Plain,
+        Some("weigher-failed") => LineStyle::Failure,
+        Some(GAP | "member-standing" | "member-removed" | "rolled-back") => LineStyle::Warning,
+        _ => LineStyle::Plain,
     }
 }
 
-/// An event for people: when it was, its index, its type, and whatever else it says.
-fn told(event: &Value) -> String {
+/// Formats an event: its time, index, type and remaining fields.
+fn format_event(event: &Value) -> String {
     let kind = event["type"].as_str().unwrap_or_default();
     let entry: Entry = serde_json::from_value(event.clone()).unwrap_or_default();
-    let (index, at) = (entry.index, entry.shown());
+    let (index, at) = (entry.index, entry.display());
     if kind == GAP {
         return format!("{:24}  {index:>8}  {kind:<17} events up to this index are no longer retained", "");
     }
-    let mut words = Vec::new();
+    let mut parts = Vec::new();
     for moved in event["moves"].as_array().into_iter().flatten() {
-        let (from, to) = (text(&moved["from"]), text(&moved["to"]));
-        let who =
+        let (from, to) = (format_value(&moved["from"]), format_value(&moved["to"]));
+        let owners =
             if from == to { format!("replicas changed, owner {to}:") } else { format!("{from} -> {to}:") };
-        words.push(format!("{who} {} shard(s) {}", moved["count"], text(&moved["shards"])));
+        parts.push(format!("{owners} {} shard(s) {}", moved["count"], format_value(&moved["shards"])));
     }
     for (name, value) in event.as_object().into_iter().flatten() {
         if !matches!(name.as_str(), "index" | "type" | "moves" | "at" | "at_unix_ms" | "at_is_latest") {
-            words.push(format!("{name} {}", text(value)));
+            parts.push(format!("{name} {}", format_value(value)));
         }
     }
-    format!("{at:24}  {index:>8}  {kind:<17} {}", words.join("  "))
+    format!("{at:24}  {index:>8}  {kind:<17} {}", parts.join("  "))
 }
 
-fn text(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::Null => "none".to_owned(),
-        Value::String(text) => in_one_line(text).into_owned(),
-        Value::Array(all) => all.iter().map(text).collect::<Vec<String>>().join(","),
+        Value::String(text) => escape_line(text).into_owned(),
+        Value::Array(all) => all.iter().map(format_value).collect::<Vec<String>>().join(","),
         other => other.to_string(),
     }
 }
@@ -227,43 +228,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_taken_out_of_the_stream_however_it_is_cut() {
+    fn parses_events_split_at_any_offset() {
         let stream =
             b":\n\nid: 7\nevent: undeployed\ndata: {\"index\":7,\"type\":\"undeployed\",\"name\":\"w\"}\n\n";
         for cut in 1..stream.len() {
-            let (out, begun, wanted) = (Vec::new(), Vec::new(), Wanted::default());
-            let mut shown = Shown { out, json: true, wanted, begun, last: None, cut_off: false };
-            shown.write_all(&stream[..cut]).unwrap();
-            shown.write_all(&stream[cut..]).unwrap();
-            assert_eq!((shown.last, shown.begun.len()), (Some(7), 0));
+            let (out, partial_line, filter) = (Vec::new(), Vec::new(), EventFilter::default());
+            let mut printer =
+                EventPrinter { out, json: true, filter, partial_line, last: None, reported_outage: false };
+            printer.write_all(&stream[..cut]).unwrap();
+            printer.write_all(&stream[cut..]).unwrap();
+            assert_eq!((printer.last, printer.partial_line.len()), (Some(7), 0));
         }
     }
 
     #[test]
-    fn events_are_chosen_by_type_and_by_what_they_name() {
+    fn filters_by_type_and_name() {
         let moved = serde_json::json!({ "type": "shards-moved", "moves": [{ "from": null, "to": "a1" }] });
         let deployed = serde_json::json!({ "type": "deployed", "name": "words", "version": 3 });
         let gap = serde_json::json!({ "type": GAP });
-        let shown = |types: &[&str], about: Option<&str>| {
+        let selected = |types: &[&str], about: Option<&str>| {
             let types = types.iter().map(ToString::to_string).collect();
-            let wanted = Wanted { types, about: about.map(str::to_owned) };
-            [&moved, &deployed, &gap].map(|event| wanted.has(event))
+            let filter = EventFilter { types, about: about.map(str::to_owned) };
+            [&moved, &deployed, &gap].map(|event| filter.matches(event))
         };
-        assert_eq!(shown(&[], None), [true, true, true]);
-        assert_eq!(shown(&["deployed", "promoted"], None), [false, true, true]);
-        assert_eq!(shown(&[], Some("a1")), [true, false, true]);
-        assert_eq!(shown(&["deployed"], Some("deployed")), [false, false, true]);
+        assert_eq!(selected(&[], None), [true, true, true]);
+        assert_eq!(selected(&["deployed", "promoted"], None), [false, true, true]);
+        assert_eq!(selected(&[], Some("a1")), [true, false, true]);
+        assert_eq!(selected(&["deployed"], Some("deployed")), [false, false, true]);
     }
 
     #[test]
-    fn people_read_who_gained_what() {
+    fn formats_shard_moves() {
         let event = serde_json::json!({
             "index": 9, "type": "shards-moved", "epoch": 8,
             "at": "2024-02-29T00:00:00.000Z", "at_unix_ms": 1_709_164_800_000_u64,
             "moves": [{ "from": null, "to": "a1", "shards": "0-5,9", "count": 7 }],
         });
-        let shown =
+        let expected =
             "2024-02-29T00:00:00.000Z         9  shards-moved      none -> a1: 7 shard(s) 0-5,9  epoch 8";
-        assert_eq!(told(&event), shown);
+        assert_eq!(format_event(&event), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! The options that every command understands, and the clients that they make.
+//! The options common to all commands, and the clients created from them.
 
 use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use clap::Args;
 use clap::builder::TypedValueParser;
-use shardloom_api::text::bare_token;
+use shardloom_api::text::trim_token;
 
 use super::client::{Client, ClientError};
-use super::credentials::token_in;
+use super::credentials::read_token_file;
 use super::output::Output;
 use super::plain_http::PlainHttp;
 
-/// Where a node listens that was started without flags.
+/// The URL of a node that was started without flags.
 const SERVER_DEFAULT: &str = "http://127.0.0.1:7080";
-/// The same as an address.
+/// The socket address of that node.
 const ADDRESS_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7080);
 
 /// Options accepted by every command.
@@ -48,95 +48,82 @@ pub struct Global {
     #[arg(long, global = true, help_heading = "Global options")]
     json: bool,
     /// The definition of the whole command line. The flag's value is ignored.
-    #[arg(long, hide = true, default_value = "", value_parser = ReadDefinition)]
-    pub(super) definition: Definition,
+    #[arg(long, hide = true, default_value = "", value_parser = DefinitionParser)]
+    pub(super) definition: CliDefinition,
 }
 
 impl Global {
-    /// A client of the cluster that is meant.
+    /// Returns a client for the target cluster.
     ///
-    /// The admin token comes from the environment, never from a flag: arguments are visible to everybody.
-    ///
-    /// # Errors
-    /// Credentials or certificates cannot be read.
+    /// The admin token comes from the environment, never from a flag, because command-line arguments are
+    /// visible to all users.
     pub fn client(&self) -> Result<Client, ClientError> {
-        Ok(self.client_of_named()?.through_any())
+        Ok(self.client_without_fallback()?.with_fallback_nodes())
     }
 
-    /// A client of the servers that were named, and of no other node of their cluster.
-    ///
-    /// # Errors
-    /// Credentials or certificates cannot be read.
-    pub fn client_of_named(&self) -> Result<Client, ClientError> {
+    /// Returns a client that uses only the specified servers, and no other nodes of their cluster.
+    pub fn client_without_fallback(&self) -> Result<Client, ClientError> {
         let token = std::env::var("SHARDLOOM_ADMIN_TOKEN").ok().filter(|token| !token.is_empty());
-        self.client_by(token.as_deref().map(bare_token))
+        self.client_with_token(token.as_deref().map(trim_token))
     }
 
-    /// A client with this token; without one, with that of the user's credentials.
-    pub(super) fn client_by(&self, token: Option<String>) -> Result<Client, ClientError> {
-        let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::Told };
+    /// Returns a client that uses `token`, or else the token in the user's credentials.
+    pub(super) fn client_with_token(&self, token: Option<String>) -> Result<Client, ClientError> {
+        let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::Warn };
         Ok(self.client_at(ADDRESS_DEFAULT, token)?.plain_http(plain_http))
     }
 
-    /// A client of the servers that were named; where none were, of the node at this address of this machine.
-    fn client_at(&self, own: SocketAddr, token: Option<String>) -> Result<Client, ClientError> {
+    /// Returns a client for the specified servers or, if none were specified, for the local node at `local`.
+    fn client_at(&self, local: SocketAddr, token: Option<String>) -> Result<Client, ClientError> {
         match self.server == [SERVER_DEFAULT] {
-            true => Client::of_own(own, token, self.ca_cert.as_deref()),
+            true => Client::for_local_node(local, token, self.ca_cert.as_deref()),
             false => Client::open(&self.server, token, self.ca_cert.as_deref()),
         }
     }
 
-    /// The same for what everybody may ask.
-    ///
-    /// # Errors
-    /// Credentials or certificates cannot be read.
-    pub fn client_of_own(&self, own: SocketAddr) -> Result<Client, ClientError> {
-        self.client_at(own, None)
+    /// Like `client_at`, without an explicit token. For public endpoints.
+    pub fn local_client(&self, local: SocketAddr) -> Result<Client, ClientError> {
+        self.client_at(local, None)
     }
 
-    /// A client for calls: with the token in this file, or with that of [`Global::client`].
-    ///
-    /// # Errors
-    /// Token, credentials or certificates cannot be read.
-    pub(super) fn client_of_caller(&self, token_file: Option<&Path>) -> anyhow::Result<Client> {
+    /// Returns a client for calls. It uses the token in `token_file`, or else the same token as
+    /// [`Global::client`].
+    pub(super) fn caller_client(&self, token_file: Option<&Path>) -> anyhow::Result<Client> {
         let Some(path) = token_file else { return Ok(self.client()?) };
-        Ok(self.client_by(Some(token_in(path)?))?.through_any())
+        Ok(self.client_with_token(Some(read_token_file(path)?))?.with_fallback_nodes())
     }
 
-    /// A client of one node, without a token: for what everybody may ask.
-    ///
-    /// # Errors
-    /// Certificates cannot be read.
-    pub fn client_of(&self, server: &str) -> Result<Client, ClientError> {
+    /// Returns a client for one node, without an explicit token. For public endpoints.
+    pub fn client_for_server(&self, server: &str) -> Result<Client, ClientError> {
         Client::open(&[server.to_owned()], None, self.ca_cert.as_deref())
     }
 
-    /// Where results go.
+    /// Returns the writer for command results.
     pub fn output(&self) -> Output {
         Output::new(self.json)
     }
 }
 
-/// The whole command line, with the commands that other crates add.
+/// The definition of the whole CLI, including the commands that other crates add.
 ///
-/// Only the parser has it: it hands it to whatever reads a flag's value. So this is the default of a hidden
-/// flag.
+/// Only the parser has the definition, and it passes it to value parsers. So it is captured as the default
+/// value of a hidden flag.
 #[derive(Clone)]
-pub(super) struct Definition(pub(super) Arc<clap::Command>);
+pub(super) struct CliDefinition(pub(super) Arc<clap::Command>);
 
-/// Reads any value as the definition of the command line that it stands in.
+/// A value parser that ignores its input and returns the enclosing command's definition.
 #[derive(Clone)]
-struct ReadDefinition;
+struct DefinitionParser;
 
-impl TypedValueParser for ReadDefinition {
-    type Value = Definition;
+impl TypedValueParser for DefinitionParser {
+    type Value = CliDefinition;
 
     fn parse_ref(
         &self,
         command: &clap::Command,
         _: Option<&clap::Arg>,
         _: &OsStr,
-    ) -> Result<Definition, clap::Error> {
-        Ok(Definition(Arc::new(command.clone())))
+    ) -> Result<CliDefinition, clap::Error> {
+        Ok(CliDefinition(Arc::new(command.clone())))
     }
 }

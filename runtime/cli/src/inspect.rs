@@ -1,11 +1,11 @@
-//! `shardloom inspect`: what a component is and what it wants, without a cluster.
+//! `shardloom inspect`: shows a component's exports and requirements, without a cluster.
 
 use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
-use shardloom_host::{Inspection, Standing, inspect};
+use shardloom_host::{ImportStatus, Inspection, inspect};
 
 use super::global::Global;
 use super::table::{Align, Table};
@@ -21,19 +21,19 @@ pub struct Inspect {
 
 impl Inspect {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let shown = self.file.display().to_string();
-        let bytes = std::fs::read(&self.file).with_context(|| shown.clone())?;
-        let inspection = inspect(&bytes).with_context(|| shown.clone())?;
-        let reply = to_json(&shown, bytes.len(), &inspection);
-        global.output().print(&reply, || to_text(&shown, bytes.len(), &inspection))
+        let display_path = self.file.display().to_string();
+        let bytes = std::fs::read(&self.file).with_context(|| display_path.clone())?;
+        let inspection = inspect(&bytes).with_context(|| display_path.clone())?;
+        let reply = to_json(&display_path, bytes.len(), &inspection);
+        global.output().print(&reply, || to_text(&display_path, bytes.len(), &inspection))
     }
 }
 
-fn standing(standing: Standing) -> &'static str {
+fn access_label(standing: ImportStatus) -> &'static str {
     match standing {
-        Standing::Granted => "granted",
-        Standing::ByGrant => "needs --grant",
-        Standing::Refused => "not granted",
+        ImportStatus::Granted => "granted",
+        ImportStatus::NeedsGrant => "needs --grant",
+        ImportStatus::Unavailable => "not granted",
     }
 }
 
@@ -45,9 +45,9 @@ fn to_json(file: &str, bytes: usize, inspection: &Inspection) -> Value {
         "world": inspection.world,
         "exports": inspection.exports,
         "imports": imports
-            .map(|(name, it)| json!({ "name": name, "standing": standing(*it) }))
+            .map(|(name, it)| json!({ "name": name, "standing": access_label(*it) }))
             .collect::<Vec<_>>(),
-        "refusal": inspection.refusal.as_ref().map(ToString::to_string),
+        "refusal": inspection.rejection.as_ref().map(ToString::to_string),
     })
 }
 
@@ -59,10 +59,10 @@ fn to_text(file: &str, bytes: usize, inspection: &Inspection) -> String {
         table.row(["export".to_owned(), name.clone(), String::new()]);
     }
     for (name, it) in &inspection.imports {
-        table.row(["import".to_owned(), name.clone(), standing(*it).to_owned()]);
+        table.row(["import".to_owned(), name.clone(), access_label(*it).to_owned()]);
     }
     text.push_str(&table.to_string());
-    if let Some(refusal) = &inspection.refusal {
+    if let Some(refusal) = &inspection.rejection {
         text.push_str(&format!("\nThis component cannot be deployed: {refusal}\n"));
     } else if inspection.world == Some(shardloom_host::World::HttpHandler) {
         text.push_str(

@@ -1,17 +1,17 @@
 //! The CLI, with one file per command. Commands reach a cluster only through the HTTP API in `shardloom-api`.
 //!
-//! The commands that run a node, or work on its disk, are in `runtime/node/src/commands`; the program `shardloom` has both.
+//! The commands that run a node or access its disk are in `runtime/node/src/commands`. The `shardloom` binary
+//! includes both sets.
 //!
-//! - [`client`]: requests by the types of the API; [`client_error`] says what to do where they fail.
-//! - [`output`], [`screen`], [`progress`]: what people and programs are shown.
-//! - [`credentials`]: the user's own tokens. [`descriptors`]: how many files and sockets a process may have open.
+//! - [`client`]: typed API requests; [`client_error`]: request errors, with suggested fixes.
+//! - [`output`], [`terminal`], [`progress`]: human-readable and machine-readable output.
+//! - [`credentials`]: the user's saved tokens.
+//! - [`descriptors`]: the process's limit on open files and sockets.
 
-// These macros panic where the reader has left.
+// These macros panic if the reader has closed the pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-mod again;
 pub mod agents;
-mod ask;
 mod audit;
 mod backup;
 mod backup_dir;
@@ -34,7 +34,6 @@ mod endpoints;
 mod erase;
 mod events;
 mod global;
-mod holdup;
 mod inspect;
 mod lifetime;
 mod login;
@@ -44,41 +43,46 @@ pub mod members;
 mod messages;
 mod moves;
 mod new;
+mod node_selector;
 mod nodes;
 mod objects;
 mod operation_client;
 mod operations;
-mod outgoing;
 pub mod output;
 mod plain_http;
 mod plan;
 pub mod progress;
 mod project;
 mod promote;
-mod question;
+mod prompt;
+mod query;
 mod rebalance;
+mod refresh;
 pub mod repair;
+mod request;
 mod restore;
+mod restore_config;
+mod restore_full;
 mod restore_object;
 mod restore_partial;
-mod restore_rest;
 mod restore_steps;
 mod restore_versions;
-mod restore_whole;
 mod rollback;
 mod row_pattern;
-pub mod screen;
 mod secrets;
 mod send;
 mod settings;
 mod shard_work;
 mod shards;
+mod slow_request;
 mod source;
 mod state;
 mod status;
 mod step_down;
 mod table;
+pub mod terminal;
 mod terms;
+mod test_host;
 mod timeout;
 mod timers;
 mod to_objects;
@@ -88,10 +92,8 @@ mod undeploy;
 mod waiting;
 pub mod watch;
 mod weigher;
-mod which_node;
 mod why;
 mod workloads;
-mod world;
 
 use clap::Subcommand;
 
@@ -99,18 +101,17 @@ pub use global::Global;
 
 /// A command of a cluster's users and operators.
 #[derive(Subcommand)]
-#[expect(missing_docs, reason = "each command says what it is for, in its help")]
 pub enum Command {
     New(new::New),
     Build(build::Build),
     #[command(name = "test-host", alias = "world")]
-    World(world::World),
+    World(test_host::TestHostCommand),
     Deploy(deploy::Deploy),
     Promote(promote::Promote),
     Rollback(rollback::Rollback),
     Undeploy(undeploy::Undeploy),
     Call(call::Call),
-    Send(send::Send),
+    Send(send::SendMessage),
     Bench(bench::Bench),
     Status(status::Status),
     Nodes(nodes::Nodes),
@@ -121,7 +122,7 @@ pub enum Command {
     Objects(objects::Objects),
     State(state::State),
     #[command(name = "query", alias = "ask")]
-    Ask(ask::Ask),
+    Ask(query::Query),
     Erase(erase::Erase),
     ToObjects(to_objects::ToObjects),
     Timers(timers::Timers),
@@ -148,10 +149,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Carries it out.
-    ///
-    /// # Errors
-    /// It was not carried out, or not whole; the error says what to do.
+    /// Runs the command. An error means that it failed or only partly completed, and tells the user what to
+    /// do.
     pub fn run(self, global: &Global) -> anyhow::Result<()> {
         match self {
             Command::New(new) => new.run(global),

@@ -1,12 +1,12 @@
-//! For how long a token is good: `90d`, `12h`, or a number of seconds.
+//! Token lifetimes, such as `90d`, `12h` or a number of seconds.
 
 use std::str::FromStr;
 
-/// A span of time, in whole seconds.
+/// A duration in whole seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lifetime {
-    /// More than none.
-    pub(super) s: u64,
+    /// Always greater than zero.
+    pub(super) seconds: u64,
 }
 
 impl FromStr for Lifetime {
@@ -23,11 +23,11 @@ impl FromStr for Lifetime {
             "w" => Some(7 * 86_400),
             _ => None,
         };
-        let s = count.parse::<u64>().ok().zip(unit_s).and_then(|(count, unit)| count.checked_mul(unit));
-        let s = s.filter(|s| *s > 0).ok_or_else(|| {
+        let seconds = count.parse::<u64>().ok().zip(unit_s).and_then(|(count, unit)| count.checked_mul(unit));
+        let seconds = seconds.filter(|seconds| *seconds > 0).ok_or_else(|| {
             format!("invalid duration {text:?}; use a value such as 90d, 12h or 900 (seconds)")
         })?;
-        Ok(Self { s })
+        Ok(Self { seconds })
     }
 }
 
@@ -36,11 +36,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_without_a_unit_is_of_seconds() {
-        for (text, s) in
+    fn parses_units_defaulting_to_seconds() {
+        for (text, seconds) in
             [("900", 900), ("60s", 60), ("5min", 300), ("12h", 43_200), ("90d", 7_776_000), ("1w", 604_800)]
         {
-            assert_eq!(text.parse::<Lifetime>().unwrap().s, s, "{text}");
+            assert_eq!(text.parse::<Lifetime>().unwrap().seconds, seconds, "{text}");
         }
         for text in ["", "0", "0d", "-1", "1y", "d", "1.5h", "99999999999999999d"] {
             assert!(text.parse::<Lifetime>().is_err(), "{text:?}");

@@ -1,4 +1,4 @@
-//! `shardloom login`: keeps the admin token of a cluster for this user.
+//! `shardloom login`: saves a cluster's admin token for the current user.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::PathBuf;
@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 use clap::Args;
 use shardloom_api::status::STATUS;
-use shardloom_api::text::{bare_token, saved};
+use shardloom_api::text::{decode, trim_token};
 
 use super::global::Global;
 use super::status;
-use super::waiting::Wait;
-use crate::credentials::{Credentials, TOKEN_BYTES_MAX, token_in};
+use super::waiting::WaitReporter;
+use crate::credentials::{Credentials, TOKEN_BYTES_MAX, read_token_file};
 
 /// Save an admin token for later commands.
 ///
@@ -29,16 +29,16 @@ pub struct Login {
 impl Login {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let token = self.read_token()?;
-        let client = global.client_by(Some(token.clone()))?;
+        let client = global.client_with_token(Some(token.clone()))?;
         let status = client.read(&STATUS)?.value;
 
         let servers = status::servers(&client, &status);
-        let credentials = Credentials::of_user()?;
-        credentials.remember(&status.cluster_id, &servers, &token)?;
-        let kept = serde_json::json!({
+        let credentials = Credentials::for_current_user()?;
+        credentials.save(&status.cluster_id, &servers, &token)?;
+        let reply = serde_json::json!({
             "cluster_id": status.cluster_id, "servers": servers, "kept_in": credentials.path(),
         });
-        global.output().print(&kept, || {
+        global.output().print(&reply, || {
             format!(
                 "logged in to cluster {}; token saved in {}",
                 status.cluster_id,
@@ -50,7 +50,7 @@ impl Login {
     fn read_token(&self) -> anyhow::Result<String> {
         let mut token = Vec::new();
         match &self.token_file {
-            Some(path) => return token_in(path),
+            Some(path) => return read_token_file(path),
             None if std::io::stdin().is_terminal() => {
                 let _ = write!(
                     io::stderr(),
@@ -59,11 +59,11 @@ impl Login {
                 std::io::stdin().lock().read_until(b'\n', &mut token)?;
             }
             None => {
-                let _wait = Wait::of("reading the token from standard input");
+                let _wait = WaitReporter::new("reading the token from standard input");
                 std::io::stdin().lock().take(TOKEN_BYTES_MAX).read_to_end(&mut token)?;
             }
         }
-        let token = bare_token(&saved(&token).context("cannot read the token")?);
+        let token = trim_token(&decode(&token).context("cannot read the token")?);
         if token.is_empty() {
             bail!("no token provided; use --token-file or pass the token on standard input");
         }

@@ -1,19 +1,20 @@
-//! The manifest of a backup: all that it holds beside the rows of shards, as JSON.
+//! The JSON manifest of a backup, which holds everything except the shards' rows.
 //!
 //! ```text
 //! format              1
-//! cluster             whose it was, and when and by what it was written: for people
-//! shard_count         the cluster that it is restored into must have as many
-//! workloads           what was deployed: the current version as a deploy takes it; `kept` is the whole of it
-//! undeployed          names that were deployed before: the newest version, and what placed their keys
-//! objects_left        the same of those that kept a state for each key
-//! settings            those of the whole cluster that were others than by default, as people write them
-//! secrets             the names of the secrets that each workload had, and never their values
-//! weigher             the component that weighed shards; or `built_in_weigher`, by its name
-//! components, shards  the files, each with its length and its sha256
+//! cluster             the source cluster; like the time and the writer's version, only informational
+//! shard_count         must match the cluster that the backup is restored into
+//! workloads           deployed workloads: the current version in deploy format, and all metadata in `kept`
+//! undeployed          undeployed workloads: the newest version, and how their keys were placed
+//! objects_left        the same, for undeployed workloads with object scope
+//! settings            cluster settings that differ from the defaults, in human-readable form
+//! secrets             the names of each workload's secrets, never their values
+//! weigher             the weigher component; or `built_in_weigher`, by name
+//! components, shards  the files, each with its length and SHA-256 digest
 //! ```
 //!
-//! The first version wrote no `kept`, `undeployed`, `settings` and `built_in_weigher`, and passes over them.
+//! The first release does not write `kept`, `undeployed`, `settings` or `built_in_weigher`, and ignores them
+//! when reading.
 
 use std::collections::BTreeMap;
 
@@ -21,75 +22,75 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::{KeptName, KeptVersion, KeptWorkload, LeftName};
+use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
-/// The format that this version writes; it reads no newer one.
+/// The format that this version writes, and the newest that it reads.
 pub(super) const FORMAT: u32 = 1;
 
-/// What a backup holds.
+/// The contents of a backup.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Manifest {
-    /// [`FORMAT`].
+pub(super) struct BackupManifest {
+    /// The [`FORMAT`] of the writer.
     pub(super) format: u32,
-    /// The cluster that it was made of.
+    /// The ID of the source cluster.
     pub(super) cluster: String,
-    /// How many shards that has; the cluster that it is restored into must have as many.
+    /// The source cluster's shard count. The target cluster must have the same count.
     pub(super) shard_count: u32,
-    /// When it was begun, in seconds since 1970; for people only.
+    /// The start time, in seconds since the Unix epoch. Informational only.
     pub(super) begun_at_unix_s: u64,
-    /// The version that wrote it; for people only.
+    /// The software version that wrote the backup. Informational only.
     pub(super) written_by: String,
-    /// What was deployed.
+    /// The deployed workloads.
     pub(super) workloads: Vec<WorkloadEntry>,
-    /// What was deployed before.
+    /// The undeployed workloads with shard scope.
     #[serde(default)]
-    pub(super) undeployed: BTreeMap<String, LeftName>,
-    /// The same of names that kept a state for each key.
+    pub(super) undeployed: BTreeMap<String, UndeployedWorkload>,
+    /// The undeployed workloads with object scope.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) objects_left: BTreeMap<String, LeftName>,
-    /// Settings of the whole cluster, by their names.
+    pub(super) objects_left: BTreeMap<String, UndeployedWorkload>,
+    /// Cluster settings, by name.
     #[serde(default)]
     pub(super) settings: BTreeMap<String, String>,
-    /// The names of the secrets of workloads.
+    /// The names of each workload's secrets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) secrets: BTreeMap<String, Vec<String>>,
-    /// The weigher, if a component was plugged in.
+    /// The weigher, if it is a component.
     pub(super) weigher: Option<Digest>,
-    /// The weigher, if a built-in one was chosen.
+    /// The weigher, if it is built in.
     #[serde(default)]
     pub(super) built_in_weigher: Option<String>,
-    /// The components of all of them.
+    /// The component files of the workloads and the weigher.
     pub(super) components: Vec<FileEntry>,
-    /// One a shard, in order.
+    /// One entry per shard, in order.
     pub(super) shards: Vec<ShardEntry>,
 }
 
-/// A workload that was deployed.
+/// A deployed workload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WorkloadEntry {
-    /// Its name.
     pub(super) name: String,
-    /// Its version then.
+    /// The current version at the time of the backup.
     #[serde(default)]
     pub(super) version: u64,
-    /// What that consists of.
+    /// The spec of that version.
     #[serde(flatten, serialize_with = "write_spec", deserialize_with = "read_spec")]
     pub(super) spec: WorkloadSpec,
-    /// All that was known of it.
+    /// The workload's full metadata.
     #[serde(default)]
-    pub(super) kept: Option<KeptWorkload>,
+    pub(super) kept: Option<SavedWorkload>,
 }
 
-/// Writes the fields that the first version knows, and of the others those that are set.
-fn write_spec<S: Serializer>(spec: &WorkloadSpec, to: S) -> Result<S::Ok, S::Error> {
-    let first = ["component", "shard_function", "config", "limits", "http", "grants"];
-    SpecFields::set(spec, &first).serialize(to)
+/// Writes the fields that the first release knows, plus any others that are set.
+fn write_spec<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Result<S::Ok, S::Error> {
+    let always = ["component", "shard_function", "config", "limits", "http", "grants"];
+    SpecFields::non_default(spec, &always).serialize(serializer)
 }
 
-/// Reads them. What every backup has must be there: a default in its place would restore something else.
-fn read_spec<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadSpec, D::Error> {
-    let fields = serde_json::Map::deserialize(from)?;
+/// Reads a spec. The fields that every backup has are required, because a default would restore something
+/// different.
+fn read_spec<'de, D: Deserializer<'de>>(deserializer: D) -> Result<WorkloadSpec, D::Error> {
+    let fields = serde_json::Map::deserialize(deserializer)?;
     match ["component", "config", "limits"].into_iter().find(|name| !fields.contains_key(*name)) {
         Some(name) => Err(D::Error::missing_field(name)),
         None => WorkloadSpec::deserialize(fields).map_err(D::Error::custom),
@@ -99,38 +100,33 @@ fn read_spec<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadSpec, D::Erro
 /// A file of the backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct FileEntry {
-    /// Its path within the directory.
+    /// The path, relative to the backup directory.
     pub(super) file: String,
-    /// Its length.
     pub(super) bytes: u64,
-    /// Its digest.
     pub(super) sha256: Digest,
 }
 
 /// The file of a shard.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ShardEntry {
-    /// The shard.
     pub(super) shard: u32,
-    /// Its file.
     #[serde(flatten)]
     pub(super) file: FileEntry,
-    /// How many rows it has.
     pub(super) rows: u64,
-    /// The epoch of the last entry of the shard's log that is in it.
+    /// The epoch of the last shard log entry that the file includes.
     pub(super) stamp: u64,
-    /// Where that entry stands.
+    /// The position of that entry.
     pub(super) position: u64,
 }
 
-impl Manifest {
-    /// A backup of nothing yet.
-    pub(super) fn begin(cluster: String, shard_count: u32, begun_at_unix_s: u64) -> Manifest {
-        Manifest {
+impl BackupManifest {
+    /// Creates an empty manifest.
+    pub(super) fn new(cluster: String, shard_count: u32, started_at_unix_s: u64) -> BackupManifest {
+        BackupManifest {
             format: FORMAT,
             cluster,
             shard_count,
-            begun_at_unix_s,
+            begun_at_unix_s: started_at_unix_s,
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             workloads: Vec::new(),
             undeployed: BTreeMap::new(),
@@ -144,57 +140,57 @@ impl Manifest {
         }
     }
 
-    /// Takes in what a cluster knows of its names.
-    pub(super) fn keep(&mut self, names: BTreeMap<String, KeptName>) {
-        for (name, kept) in names {
-            match kept {
-                KeptName::Deployed(kept) => {
-                    self.workloads.extend(WorkloadEntry::of(name, kept));
+    /// Adds the cluster's workload metadata.
+    pub(super) fn add_workloads(&mut self, names: BTreeMap<String, SavedName>) {
+        for (name, saved) in names {
+            match saved {
+                SavedName::Deployed(saved) => {
+                    self.workloads.extend(WorkloadEntry::from_saved(name, saved));
                 }
-                KeptName::Undeployed(left) => drop(self.undeployed.insert(name, left)),
-                KeptName::ObjectsLeft(left) => drop(self.objects_left.insert(name, left)),
-                KeptName::Rows => {}
+                SavedName::Undeployed(left) => drop(self.undeployed.insert(name, left)),
+                SavedName::ObjectsLeft(left) => drop(self.objects_left.insert(name, left)),
+                SavedName::Rows => {}
             }
         }
     }
 
-    /// What the backup knows of the names in it.
-    pub(super) fn names(&self) -> BTreeMap<String, KeptName> {
-        let left = |names: &BTreeMap<String, LeftName>, scope| {
-            let kept =
-                names.iter().map(|(name, left)| (name.clone(), KeptName::undeployed(left.clone(), scope)));
-            kept.collect::<Vec<_>>()
+    /// Returns the metadata of each workload in the backup.
+    pub(super) fn names(&self) -> BTreeMap<String, SavedName> {
+        let left = |names: &BTreeMap<String, UndeployedWorkload>, scope| {
+            let saved =
+                names.iter().map(|(name, left)| (name.clone(), SavedName::undeployed(left.clone(), scope)));
+            saved.collect::<Vec<_>>()
         };
         let shards = left(&self.undeployed, StateScope::Shard);
         let objects = left(&self.objects_left, StateScope::Object);
         let deployed =
-            self.workloads.iter().map(|entry| (entry.name.clone(), KeptName::Deployed(entry.whole())));
+            self.workloads.iter().map(|entry| (entry.name.clone(), SavedName::Deployed(entry.to_saved())));
         shards.into_iter().chain(objects).chain(deployed).collect()
     }
 
-    /// All components that must be there, each once.
-    pub(super) fn needed(&self) -> Vec<Digest> {
+    /// Returns the components that a restore requires, without duplicates.
+    pub(super) fn required_components(&self) -> Vec<Digest> {
         let names = self.names();
         let mut needed: Vec<Digest> =
-            names.values().flat_map(KeptName::components).chain(self.weigher).collect();
+            names.values().flat_map(SavedName::components).chain(self.weigher).collect();
         needed.sort_unstable();
         needed.dedup();
         needed
     }
 
-    /// Components without which everything comes back all the same: a name that is deployed again needs its
-    /// shard function.
-    pub(super) fn of_use(&self) -> Vec<Digest> {
-        let needed = self.needed();
+    /// Returns the components that a restore can do without: the shard functions of undeployed workloads,
+    /// which are needed only to deploy them again.
+    pub(super) fn optional_components(&self) -> Vec<Digest> {
+        let needed = self.required_components();
         let left = self.undeployed.values().chain(self.objects_left.values());
         let functions = left.filter_map(|left| left.shard_function);
-        let mut of_use: Vec<Digest> = functions.filter(|function| !needed.contains(function)).collect();
-        of_use.sort_unstable();
-        of_use.dedup();
-        of_use
+        let mut optional: Vec<Digest> = functions.filter(|function| !needed.contains(function)).collect();
+        optional.sort_unstable();
+        optional.dedup();
+        optional
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of all files.
     pub(super) fn bytes(&self) -> u64 {
         let files = self.components.iter().chain(self.shards.iter().map(|shard| &shard.file));
         files.map(|file| file.bytes).sum()
@@ -202,22 +198,22 @@ impl Manifest {
 }
 
 impl WorkloadEntry {
-    /// A workload as its cluster knows it; none without a current version.
-    fn of(name: String, kept: KeptWorkload) -> Option<WorkloadEntry> {
-        let spec = kept.version(kept.current)?.spec.clone();
-        Some(WorkloadEntry { name, version: kept.current, spec, kept: Some(kept) })
+    /// Creates an entry from a workload's metadata. Returns `None` if it has no current version.
+    fn from_saved(name: String, saved: SavedWorkload) -> Option<WorkloadEntry> {
+        let spec = saved.version(saved.current)?.spec.clone();
+        Some(WorkloadEntry { name, version: saved.current, spec, kept: Some(saved) })
     }
 
-    /// All that is known of it: of an older backup, the version that was current.
-    pub(super) fn whole(&self) -> KeptWorkload {
+    /// Returns the workload's full metadata. For an older backup, it contains only the current version.
+    pub(super) fn to_saved(&self) -> SavedWorkload {
         self.kept.clone().unwrap_or_else(|| {
-            // Versions count from 1.
+            // Versions start at 1.
             let version = self.version.max(1);
             let spec = self.spec.clone();
-            KeptWorkload {
+            SavedWorkload {
                 current: version,
                 newest: version,
-                versions: vec![KeptVersion { version, before: None, spec }],
+                versions: vec![SavedVersion { version, before: None, spec }],
                 canary: None,
                 require_labels: BTreeMap::new(),
             }
@@ -228,13 +224,13 @@ impl WorkloadEntry {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
-    use shardloom_protocol::kept::KeptCanary;
+    use shardloom_protocol::saved::SavedCanary;
     use shardloom_protocol::workload::{HttpSpec, WorkloadLimits};
     use shardloom_sharding::ids::ShardId;
 
     use super::*;
 
-    /// What the first version wrote.
+    /// A manifest written by the first release.
     const FIRST: &str = include_str!("manifest-first.golden.json");
     const GOLDEN: &str = include_str!("manifest.golden.json");
 
@@ -250,38 +246,38 @@ mod tests {
             }),
             grants: vec!["http:example.org:443".parse().unwrap()],
             state_scope: if component == 3 { StateScope::Object } else { StateScope::Shard },
-            ..WorkloadSpec::of(Digest([component; 32]))
+            ..WorkloadSpec::new(Digest([component; 32]))
         }
     }
 
-    /// A backup of everything that there can be.
-    fn whole() -> Manifest {
-        let version = |version, before| KeptVersion { version, before, spec: spec(version as u8, Some(9)) };
-        let workload = KeptWorkload {
+    /// Returns a manifest that uses every feature.
+    fn full_manifest() -> BackupManifest {
+        let version = |version, before| SavedVersion { version, before, spec: spec(version as u8, Some(9)) };
+        let workload = SavedWorkload {
             current: 2,
             newest: 3,
             versions: vec![version(1, None), version(2, Some(1)), version(3, Some(2))],
-            canary: Some(KeptCanary { version: 3, share: "50%".parse().unwrap(), shards: vec![ShardId(1)] }),
+            canary: Some(SavedCanary { version: 3, share: "50%".parse().unwrap(), shards: vec![ShardId(1)] }),
             require_labels: BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]),
         };
-        let left = LeftName {
+        let left = UndeployedWorkload {
             newest: 4,
             shard_function: Some(Digest([8; 32])),
             key_from: Some("path:1".parse().unwrap()),
         };
-        let mut manifest = Manifest {
+        let mut manifest = BackupManifest {
             written_by: "0.1.0".into(),
-            ..Manifest::begin("00000000000000a7".into(), 2, 1_700_000_000)
+            ..BackupManifest::new("00000000000000a7".into(), 2, 1_700_000_000)
         };
-        manifest.keep(BTreeMap::from([
-            ("w".to_owned(), KeptName::Deployed(workload)),
-            ("gone".to_owned(), KeptName::Undeployed(left.clone())),
-            ("objects".to_owned(), KeptName::ObjectsLeft(left)),
+        manifest.add_workloads(BTreeMap::from([
+            ("w".to_owned(), SavedName::Deployed(workload)),
+            ("gone".to_owned(), SavedName::Undeployed(left.clone())),
+            ("objects".to_owned(), SavedName::ObjectsLeft(left)),
         ]));
         manifest.settings.insert("move_rate".into(), "64MiB/s".into());
         manifest.built_in_weigher = Some("by-load".into());
-        let file = |file: String, of: u8| FileEntry { file, bytes: 5, sha256: Digest([of; 32]) };
-        for component in manifest.needed().into_iter().chain(manifest.of_use()) {
+        let file = |file: String, byte: u8| FileEntry { file, bytes: 5, sha256: Digest([byte; 32]) };
+        for component in manifest.required_components().into_iter().chain(manifest.optional_components()) {
             manifest.components.push(file(format!("components/{component}.wasm"), component.0[0]));
         }
         let shard = |shard| ShardEntry {
@@ -296,45 +292,45 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_is_pinned_and_reads_back() {
-        let written = serde_json::to_string_pretty(&whole()).unwrap();
+    fn matches_golden_and_round_trips() {
+        let written = serde_json::to_string_pretty(&full_manifest()).unwrap();
         assert_eq!(written.trim(), GOLDEN.trim(), "written:\n{written}");
-        let back: Manifest = serde_json::from_str(GOLDEN).unwrap();
-        assert_eq!(back.names(), whole().names());
+        let back: BackupManifest = serde_json::from_str(GOLDEN).unwrap();
+        assert_eq!(back.names(), full_manifest().names());
         assert_eq!(back.names().len(), 3);
     }
 
     #[test]
-    fn a_manifest_of_the_first_version_says_what_was_current() {
-        let first: Manifest = serde_json::from_str(FIRST).unwrap();
+    fn reads_first_release_manifest() {
+        let first: BackupManifest = serde_json::from_str(FIRST).unwrap();
         let names = first.names();
-        let KeptName::Deployed(kept) = &names["w"] else { panic!("{names:?}") };
-        let expected = KeptVersion { version: 2, before: None, spec: spec(2, Some(9)) };
-        assert_eq!((kept.current, kept.newest, &kept.versions), (2, 2, &vec![expected]));
-        assert_eq!(first.needed(), [Digest([2; 32]), Digest([9; 32])]);
+        let SavedName::Deployed(saved) = &names["w"] else { panic!("{names:?}") };
+        let expected = SavedVersion { version: 2, before: None, spec: spec(2, Some(9)) };
+        assert_eq!((saved.current, saved.newest, &saved.versions), (2, 2, &vec![expected]));
+        assert_eq!(first.required_components(), [Digest([2; 32]), Digest([9; 32])]);
         assert!(first.undeployed.is_empty() && first.settings.is_empty());
     }
 
     #[test]
-    fn the_first_version_finds_all_that_it_knows_in_a_manifest() {
+    fn keeps_all_first_release_fields() {
         let (first, now): (Value, Value) =
             (serde_json::from_str(FIRST).unwrap(), serde_json::from_str(GOLDEN).unwrap());
-        fn lacks(first: &Value, now: &Value, at: &str) -> Vec<String> {
+        fn missing_fields(first: &Value, now: &Value, at: &str) -> Vec<String> {
             match (first, now) {
                 (Value::Object(first), Value::Object(now)) => first
                     .iter()
                     .flat_map(|(name, first)| match now.get(name) {
-                        Some(now) => lacks(first, now, &format!("{at}/{name}")),
+                        Some(now) => missing_fields(first, now, &format!("{at}/{name}")),
                         None => vec![format!("{at}/{name}")],
                     })
                     .collect(),
                 (Value::Array(first), Value::Array(now)) => {
-                    first.iter().zip(now).flat_map(|(first, now)| lacks(first, now, at)).collect()
+                    first.iter().zip(now).flat_map(|(first, now)| missing_fields(first, now, at)).collect()
                 }
                 _ => Vec::new(),
             }
         }
-        assert_eq!(lacks(&first, &now, ""), [""; 0]);
+        assert_eq!(missing_fields(&first, &now, ""), [""; 0]);
         assert_eq!((&now["format"], &now["workloads"][0]["version"]), (&Value::from(1), &Value::from(2)));
     }
 }

@@ -1,4 +1,4 @@
-//! `shardloom node add|drain|remove|quarantine|release`: who is a member, and who may own shards.
+//! `shardloom node add|drain|remove|quarantine|release`: manages membership and which nodes may own shards.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -12,19 +12,18 @@ use shardloom_api::nodes::{self, Changed, Node, NodeRole, NodeState, Quarantine,
 use shardloom_api::status::{STATUS, Status};
 use shardloom_api::tolerance::removal_warning;
 
-use super::client::{Answer, Client, ClientError, SLOW};
+use super::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use super::global::Global;
-use super::question::{self, Reader};
-use super::{output, progress, which_node};
+use super::prompt::{self, PromptMode};
+use super::{node_selector, output, progress};
 
-/// How often a wait looks again.
-const POLL: Duration = Duration::from_millis(300);
-/// How long a drain is waited for.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The default time to wait for a drain.
 const DRAIN_SECONDS: u64 = 600;
 
 /// Subcommands that manage cluster members.
 #[derive(Subcommand)]
-pub enum Member {
+pub enum MemberCommand {
     /// Admit a waiting node, or return a drained node to service.
     ///
     /// New nodes wait for this command if the cluster has the `manual` join policy.
@@ -94,8 +93,8 @@ pub enum Member {
     },
 }
 
-impl Member {
-    /// The node that it is about, as it was typed.
+impl MemberCommand {
+    /// Returns the target node as the user typed it.
     fn node(&self) -> &str {
         let (Self::Add { id }
         | Self::Drain { id, .. }
@@ -105,35 +104,33 @@ impl Member {
         id
     }
 
-    /// Does it.
-    ///
-    /// # Errors
-    /// The cluster refuses, or a drain takes longer than it was waited for.
+    /// Runs the command. Fails if the cluster rejects it, or if a drain outlasts `--wait`.
     pub fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
         let mut note = "";
-        let node = &which_node::meant(&client, self.node())?;
+        let node = &node_selector::resolve(&client, self.node())?;
         let changed = match &self {
-            Self::Add { .. } => act(&client, &nodes::ADD, node, &(), &())?,
+            Self::Add { .. } => send_change(&client, &nodes::ADD, node, &(), &())?,
             Self::Drain { wait, yes, .. } => {
                 let mut warned = None;
-                ask_first(&client, *yes, |status| {
+                confirm_loss(&client, *yes, |status| {
                     warned = tolerance_warning(status, node);
                     warned.clone()
                 })?;
-                let bar =
-                    progress::wait(format!("draining node {node}, after transferring leadership if needed"));
-                let changed = act(&client, &nodes::DRAIN, node, &(), &())?;
+                let bar = progress::spinner(format!(
+                    "draining node {node}, after transferring leadership if needed"
+                ));
+                let changed = send_change(&client, &nodes::DRAIN, node, &(), &())?;
                 bar.finish_and_clear();
                 let status = client.read(&STATUS).ok();
                 let loss = status.and_then(|status| warning_after_drain(status.value, node));
                 if let Some(loss) = loss.filter(|loss| Some(loss) != warned.as_ref()) {
-                    output::say(format!(
+                    output::print_stderr(format!(
                         "shardloom: warning: {loss}. To undo the drain, run `shardloom node add {node}`"
                     ));
                 }
                 if *wait > 0 {
-                    drained(&client, node, Duration::from_secs(*wait))?;
+                    wait_for_drain(&client, node, Duration::from_secs(*wait))?;
                     note = "; the node is drained and can be stopped and removed (`shardloom node add` \
                         returns it to service)";
                 }
@@ -142,36 +139,37 @@ impl Member {
             Self::Quarantine { reason, .. } => {
                 note = "; its shards will move to other owners. Run `shardloom node release` to end the \
                     quarantine";
-                act(&client, &nodes::QUARANTINE, node, &(), &Quarantine { reason: reason.clone() })?
+                send_change(&client, &nodes::QUARANTINE, node, &(), &Quarantine { reason: reason.clone() })?
             }
-            Self::Release { .. } => act(&client, &nodes::RELEASE, node, &(), &())?,
+            Self::Release { .. } => send_change(&client, &nodes::RELEASE, node, &(), &())?,
             Self::Remove { force, yes, .. } => {
-                ask_first(&client, *yes, |status| {
-                    let copies = force.then(|| last_copies(status, node)).flatten();
+                confirm_loss(&client, *yes, |status| {
+                    let copies = force.then(|| data_loss_warning(status, node)).flatten();
                     let losses: Vec<String> =
                         copies.into_iter().chain(tolerance_warning(status, node)).collect();
                     (!losses.is_empty()).then(|| losses.join("\n"))
                 })?;
-                let bar =
-                    progress::wait(format!("removing node {node}, after transferring leadership if needed"));
-                let changed = act(&client, &nodes::REMOVE, node, &Removal { force: *force }, &())?;
+                let bar = progress::spinner(format!(
+                    "removing node {node}, after transferring leadership if needed"
+                ));
+                let changed = send_change(&client, &nodes::REMOVE, node, &Removal { force: *force }, &())?;
                 bar.finish_and_clear();
                 changed
             }
         };
-        let Answer { json, value: Changed { id, state } } = changed;
+        let ApiResponse { json, value: Changed { id, state } } = changed;
         global.output().print(&json, || format!("{id}: {state}{note}"))
     }
 }
 
-fn act<Q: Serialize + 'static, B: Serialize + 'static>(
+fn send_change<Q: Serialize + 'static, B: Serialize + 'static>(
     client: &Client,
     endpoint: &Endpoint<Q, B, Changed>,
     node: &str,
     query: &Q,
     body: &B,
-) -> Result<Answer<Changed>, ClientError> {
-    client.ask(endpoint, node, query, body, SLOW)
+) -> Result<ApiResponse<Changed>, ClientError> {
+    client.request(endpoint, node, query, body, LONG_TIMEOUT)
 }
 
 /// Computed here rather than read from the reply, so that it also works with nodes of older builds.
@@ -185,8 +183,8 @@ fn warning_after_drain(mut status: Status, id: &str) -> Option<String> {
     tolerance_warning(&status, id)
 }
 
-/// What goes with a node that is removed though it has copies of shards.
-fn last_copies(status: &Status, id: &str) -> Option<String> {
+/// Describes the possible data loss from removing a node that still holds replicas.
+fn data_loss_warning(status: &Status, id: &str) -> Option<String> {
     let held = status.nodes.iter().find(|node| node.id == id)?.shards_held;
     (held > 0).then(|| {
         format!(
@@ -196,18 +194,19 @@ fn last_copies(status: &Status, id: &str) -> Option<String> {
     })
 }
 
-/// Says what a cluster loses with a node, before it goes; whoever is there to answer is asked.
-fn ask_first(
+/// Warns about what the cluster loses without a node, and prompts for confirmation if the session is
+/// interactive.
+fn confirm_loss(
     client: &Client,
     yes: bool,
-    loses: impl FnOnce(&Status) -> Option<String>,
+    describe_loss: impl FnOnce(&Status) -> Option<String>,
 ) -> anyhow::Result<()> {
-    // Where that cannot be known, the act itself says why not.
+    // If the status is unavailable, the request itself reports the problem.
     let Ok(status) = client.read(&STATUS) else { return Ok(()) };
-    match (loses(&status.value), Reader::of(yes)) {
-        (Some(loss), Reader::Person) => question::go_on(&loss),
-        (Some(loss), Reader::Nobody) => {
-            output::say(format!("shardloom: {loss}"));
+    match (describe_loss(&status.value), PromptMode::detect(yes)) {
+        (Some(loss), PromptMode::Interactive) => prompt::confirm(&loss),
+        (Some(loss), PromptMode::NonInteractive) => {
+            output::print_stderr(format!("shardloom: {loss}"));
             Ok(())
         }
         (None, _) => Ok(()),
@@ -215,35 +214,35 @@ fn ask_first(
 }
 
 /// Waits until a node owns no shard, holds no replica and has no vote.
-fn drained(client: &Client, id: &str, within: Duration) -> anyhow::Result<()> {
-    let end = Instant::now() + within;
+fn wait_for_drain(client: &Client, id: &str, timeout: Duration) -> anyhow::Result<()> {
+    let end = Instant::now() + timeout;
     let (mut bar, mut reported) = (None, BTreeSet::new());
     loop {
         let nodes = client.read(&nodes::NODES)?.value;
-        let left = nodes.iter().find(|node| node.id == id);
-        let (owned, held) = left.map_or((0, 0), |node| (node.shards_owned, node.shards_held));
-        let votes = left.is_some_and(|node| node.role != NodeRole::Learner);
-        let (bar, first) =
+        let target = nodes.iter().find(|node| node.id == id);
+        let (owned, held) = target.map_or((0, 0), |node| (node.shards_owned, node.shards_held));
+        let votes = target.is_some_and(|node| node.role != NodeRole::Learner);
+        let (bar, initial) =
             bar.get_or_insert_with(|| (progress::count("shards moved off the node", held.into()), held));
-        bar.set_position(first.saturating_sub(held).into());
-        if left.is_none_or(Node::is_drained) {
+        bar.set_position(initial.saturating_sub(held).into());
+        if target.is_none_or(Node::is_drained) {
             bar.finish_and_clear();
             return Ok(());
         }
         for node in nodes.iter().filter(|node| node.state == NodeState::Silent) {
             if reported.insert(node.id.clone()) {
-                bar.suspend(|| output::say(unreachable_notice(&node.id)));
+                bar.suspend(|| output::print_stderr(unreachable_notice(&node.id)));
             }
         }
         if Instant::now() >= end {
             bar.finish_and_clear();
             let vote = if votes { ", and is still a voter" } else { "" };
             bail!(
-                "after {within:?}, {id} still owns {owned} shard(s) and holds {held} replica(s){vote}; do \
+                "after {timeout:?}, {id} still owns {owned} shard(s) and holds {held} replica(s){vote}; do \
                  not stop it yet. The drain continues; check `shardloom status` and `shardloom nodes`"
             );
         }
-        thread::sleep(POLL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -279,8 +278,8 @@ mod tests {
     fn forced_removal_warns_about_last_copies() {
         let mut status =
             Status { nodes: vec![Node { id: "a1".into(), ..Node::default() }], ..Status::default() };
-        assert_eq!(last_copies(&status, "a1"), None);
+        assert_eq!(data_loss_warning(&status, "a1"), None);
         status.nodes[0].shards_held = 7;
-        assert!(last_copies(&status, "a1").unwrap().contains("replicas of 7 shard(s)"));
+        assert!(data_loss_warning(&status, "a1").unwrap().contains("replicas of 7 shard(s)"));
     }
 }

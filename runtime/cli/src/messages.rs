@@ -1,4 +1,4 @@
-//! `shardloom messages`: what keys have been sent and have not carried out.
+//! `shardloom messages`: lists, retries and deletes a workload's unprocessed messages.
 
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
@@ -7,9 +7,9 @@ use shardloom_api::messages::{
     Act, CHANGE, CHANGE_MANY, CHANGES_MAX, Change, LIST, ListQuery, ManyMessages, Message,
 };
 
-use super::client::{Client, SLOW};
+use super::client::{Client, LONG_TIMEOUT};
 use super::global::Global;
-use super::question::{self, Reader};
+use super::prompt::{self, PromptMode};
 use super::table::{Align, Table};
 use super::timers::warn_if_paused;
 use super::{output, terms};
@@ -90,7 +90,7 @@ impl Messages {
         if let (Some((number, act, done)), Some(key)) = (change, &self.key) {
             let change = Change { key: key.clone(), number, act };
             let client = global.client()?;
-            let changed = client.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
+            let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
             if act == Act::Run {
                 warn_if_paused(&client, &self.workload);
             }
@@ -105,12 +105,12 @@ impl Messages {
             limit: Some(self.limit),
         };
         let client = global.client()?;
-        let found = client.ask(&LIST, &self.workload, &query, &(), SLOW)?;
+        let found = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
         let has_dead_letters = || {
             let query =
                 ListQuery { key: query.key.clone(), given_up: true, limit: Some(1), ..ListQuery::default() };
             client
-                .ask(&LIST, &self.workload, &query, &(), SLOW)
+                .request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)
                 .is_ok_and(|page| !page.value.messages.is_empty())
         };
         global.output().print(&found.json, || {
@@ -118,7 +118,7 @@ impl Messages {
             let mut text =
                 if found.messages.is_empty() { "no messages\n".into() } else { table(&found.messages) };
             if !self.given_up && has_dead_letters() {
-                output::say("shardloom: dead letters are not shown; list them with --dead-letters");
+                output::print_stderr("shardloom: dead letters are not shown; list them with --dead-letters");
             }
             if found.is_paused {
                 let workload = &self.workload;
@@ -143,10 +143,10 @@ impl Messages {
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
         let (act, done) = if self.run_all { (Act::Run, "queued for retry") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
-        // All are listed first: one that is refused again comes back under another number.
-        let all = self.all_given_up(&client, act)?;
-        if self.drop_all && !all.is_empty() && Reader::of(self.yes) == Reader::Person {
-            question::go_on(&format!(
+        // List all of them first, because a message that is rejected again comes back with a new number.
+        let all = self.all_dead_letters(&client, act)?;
+        if self.drop_all && !all.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive {
+            prompt::confirm(&format!(
                 "This permanently deletes {} dead-lettered message(s) for {workload}.",
                 all.len()
             ))?;
@@ -154,7 +154,7 @@ impl Messages {
         let mut changed = 0;
         for changes in all.chunks(CHANGES_MAX) {
             let many = ManyMessages { changes: changes.to_vec() };
-            changed += client.ask(&CHANGE_MANY, workload, &(), &many, SLOW)?.value.changed;
+            changed += client.request(&CHANGE_MANY, workload, &(), &many, LONG_TIMEOUT)?.value.changed;
         }
         if self.run_all && changed > 0 {
             warn_if_paused(&client, workload);
@@ -164,13 +164,13 @@ impl Messages {
         })
     }
 
-    fn all_given_up(&self, client: &Client, act: Act) -> anyhow::Result<Vec<Change>> {
+    fn all_dead_letters(&self, client: &Client, act: Act) -> anyhow::Result<Vec<Change>> {
         let mut all: Vec<Change> = Vec::new();
         loop {
             let (after_key, after_number) = all.last().map(|last| (last.key.clone(), last.number)).unzip();
             let query =
                 ListQuery { key: self.key.clone(), given_up: true, after_key, after_number, limit: None };
-            let page = client.ask(&LIST, &self.workload, &query, &(), SLOW)?.value;
+            let page = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
             let unknown = page.unknown_shards;
             ensure!(unknown == 0, "{unknown} shard(s) are unavailable, so nothing was changed; try again");
             let is_last = !page.more || page.messages.is_empty();
@@ -203,7 +203,7 @@ fn table(messages: &[Message]) -> String {
             message.number.to_string(),
             from.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
             message.method.clone(),
-            message.body.chars().take(BODY_SHOWN).collect(),
+            message.body.chars().take(BODY_PREVIEW_CHARS).collect(),
             terms::waits_for(&message.waits_for.to_string()).to_owned(),
             message.trouble.clone().unwrap_or_default(),
         ]);
@@ -211,5 +211,5 @@ fn table(messages: &[Message]) -> String {
     table.to_string()
 }
 
-/// Characters of a body in the table; `--json` has all.
-const BODY_SHOWN: usize = 40;
+/// The number of body characters shown in the table. `--json` has the full body.
+const BODY_PREVIEW_CHARS: usize = 40;

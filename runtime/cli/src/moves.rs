@@ -1,22 +1,23 @@
-//! The moves under way, as `shardloom status` shows them.
+//! Formats the shard moves in progress for `shardloom status`.
 
 use indicatif::HumanBytes;
 use shardloom_api::moves::{Move, Moves};
 
 use super::table::{Align, Table};
 
-/// Moves that are shown one by one, so that what stands above them stays on the screen.
+/// The maximum number of moves listed, so that the output above them stays on the screen.
 const ROWS_MAX: usize = 10;
 
-/// How many moves there are; nothing where there are none.
-pub(super) fn line(moves: &Moves) -> String {
+/// Formats the number of moves, or returns an empty string if there are none.
+pub(super) fn summary_line(moves: &Moves) -> String {
     match (moves.in_flight, moves.waiting) {
         (0, 0) => String::new(),
         (in_flight, waiting) => format!("moves      {in_flight} in progress, {waiting} waiting\n"),
     }
 }
 
-/// The first moves one by one, and how many more there are; nothing where there are none.
+/// Formats the first moves as a table, followed by the number omitted. Returns an empty string if there are
+/// none.
 pub(super) fn table(moves: &Moves) -> String {
     if moves.list.is_empty() {
         return String::new();
@@ -42,7 +43,7 @@ pub(super) fn table(moves: &Moves) -> String {
             gains.join(","),
             loses.join(","),
             state.to_string(),
-            sent(*sent_bytes, *whole_bytes),
+            format_progress(*sent_bytes, *whole_bytes),
             seconds_left.map(|seconds| format!("{seconds:.0} s")).unwrap_or_default(),
             why.clone(),
         ]);
@@ -53,7 +54,7 @@ pub(super) fn table(moves: &Moves) -> String {
     }
 }
 
-fn sent(sent_bytes: u64, whole_bytes: u64) -> String {
+fn format_progress(sent_bytes: u64, whole_bytes: u64) -> String {
     match whole_bytes {
         0 => String::new(),
         _ => format!("{} of {}", HumanBytes(sent_bytes), HumanBytes(whole_bytes)),
@@ -67,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_move_shows_how_far_it_is_and_how_long_it_will_take() {
-        let one = Move {
+    fn shows_progress_and_eta() {
+        let sample = Move {
             shard: 7,
             from: "aa".into(),
             to: "bb".into(),
@@ -79,16 +80,16 @@ mod tests {
             seconds_left: Some(5.6),
             ..Move::default()
         };
-        let many = Moves { in_flight: 12, list: vec![one.clone(); 12], ..Moves::default() };
+        let many = Moves { in_flight: 12, list: vec![sample.clone(); 12], ..Moves::default() };
         let table_of_many = table(&many);
         assert!(
             table_of_many.lines().count() == 13 && table_of_many.contains("and 2 more"),
             "{table_of_many}"
         );
-        let moves = Moves { in_flight: 1, waiting: 3, list: vec![one], ..Moves::default() };
-        assert_eq!(line(&moves), "moves      1 in progress, 3 waiting\n");
+        let moves = Moves { in_flight: 1, waiting: 3, list: vec![sample], ..Moves::default() };
+        assert_eq!(summary_line(&moves), "moves      1 in progress, 3 waiting\n");
         let table = table(&moves);
         assert!(table.contains("64.00 MiB of 256.00 MiB") && table.contains("6 s"), "{table}");
-        assert_eq!(line(&Moves::default()), "");
+        assert_eq!(summary_line(&Moves::default()), "");
     }
 }

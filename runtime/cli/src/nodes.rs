@@ -1,11 +1,11 @@
-//! `shardloom nodes`: the members.
+//! `shardloom nodes`: lists the cluster's members.
 
 use clap::Args;
 use shardloom_api::nodes::{Build, NODES, Node};
 
 use super::global::Global;
-use super::screen::Tone;
 use super::table::{Align, Table};
+use super::terminal::LineStyle;
 use super::terms;
 
 /// List nodes with their state and shard count.
@@ -17,21 +17,21 @@ pub struct Nodes {}
 impl Nodes {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let nodes = global.client()?.read(&NODES)?;
-        global.output().print_toned(&nodes.json, || table(&nodes.value), tone)
+        global.output().print_colored(&nodes.json, || table(&nodes.value), tone)
     }
 }
 
-/// How much a line of the table matters: the state stands in the third column.
-pub(super) fn tone(line: &str) -> Tone {
+/// Returns the highlight for a table row, based on the state in its third column.
+pub(super) fn tone(line: &str) -> LineStyle {
     match line.split_whitespace().nth(2) {
-        Some("STATE") => Tone::Head,
-        Some("unreachable") => Tone::Failure,
-        Some("quarantined" | "pending") => Tone::Warning,
-        _ => Tone::Plain,
+        Some("STATE") => LineStyle::Heading,
+        Some("unreachable") => LineStyle::Failure,
+        Some("quarantined" | "pending") => LineStyle::Warning,
+        _ => LineStyle::Plain,
     }
 }
 
-/// The table that `status` shows too.
+/// Formats the node table. Also used by `status`.
 pub(super) fn table(nodes: &[Node]) -> String {
     let mut table = Table::new(&[
         ("NODE", Align::Left),
@@ -56,7 +56,7 @@ pub(super) fn table(nodes: &[Node]) -> String {
             node.capacity.to_string(),
             node.zone.clone(),
             labels(node),
-            build(node.build.as_ref()),
+            format_build(node.build.as_ref()),
             node.http.clone(),
             node.peer.clone(),
         ]);
@@ -64,8 +64,8 @@ pub(super) fn table(nodes: &[Node]) -> String {
     table.to_string()
 }
 
-/// Its version and the level of formats that it reads: `0.1.0/2`.
-fn build(build: Option<&Build>) -> String {
+/// Formats a node's version and the format level that it supports, such as `0.1.0/2`.
+fn format_build(build: Option<&Build>) -> String {
     let Some(build) = build else { return String::new() };
     format!("{}/{}", build.version.as_deref().unwrap_or("?"), build.formats)
 }

@@ -1,10 +1,10 @@
-//! `shardloom objects`: the keys of a workload that keep a state of their own.
+//! `shardloom objects`: lists the keys of a workload that have their own state.
 
 use clap::Args;
 use shardloom_api::objects::{LIST, ListQuery};
-use shardloom_api::text::in_one_line;
+use shardloom_api::text::escape_line;
 
-use super::client::SLOW;
+use super::client::LONG_TIMEOUT;
 use super::global::Global;
 
 /// List the objects of a workload.
@@ -33,10 +33,10 @@ pub struct Objects {
 impl Objects {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let query = ListQuery { prefix: self.prefix, after: self.after, limit: Some(self.limit) };
-        let found = global.client()?.ask(&LIST, &self.workload, &query, &(), SLOW)?;
+        let found = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&found.json, || {
             let mut text: String =
-                found.value.objects.iter().map(|key| format!("{}\n", in_one_line(key))).collect();
+                found.value.objects.iter().map(|key| format!("{}\n", escape_line(key))).collect();
             if found.value.unknown_shards > 0 {
                 text.push_str(&format!(
                     "{} shard(s) are unavailable, so their keys are not listed\n",

@@ -9,18 +9,18 @@ use shardloom_api::operations::{
     ABORT, Aborted, AdminOperation, Invocation, LIST, OperationList, OperationType, START, StartOperation,
 };
 
-use super::client::{Answer, Client, ClientError, SLOW};
+use super::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use super::global::Global;
 use super::output;
-use super::question::{self, Reader};
-use super::shard_work::tried;
+use super::prompt::{self, PromptMode};
+use super::shard_work::with_retry;
 
 /// Reads the list of operations. It is empty, and has no index, if the cluster is below format level 10.
 ///
 /// A command reads it before anything else: the index tells the cluster which state the command has seen.
 pub(super) fn list(client: &Client) -> Result<OperationList, ClientError> {
     match client.read(&LIST) {
-        Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
             Ok(OperationList::default())
         }
         list => Ok(list?.value),
@@ -33,21 +33,21 @@ pub(super) fn invocation(seen: &OperationList, directory: &Path, options: Vec<St
     seen.index.map(|since| Invocation { since, directory, options })
 }
 
-/// A random token that JSON parsers with 53-bit integers read exactly.
+/// Returns a random token that JSON parsers with 53-bit integers read exactly.
 pub(super) fn random_token() -> anyhow::Result<u64> {
     Ok(getrandom::u64().map_err(|error| anyhow::anyhow!("cannot generate a random number: {error}"))? >> 11)
 }
 
-/// Starts an operation, and returns its id.
+/// Starts an operation, and returns its ID.
 pub(super) fn start(client: &Client, request: &StartOperation) -> anyhow::Result<u64> {
-    let start = || Ok(client.ask(&START, "", &(), request, SLOW)?.value.summary.id);
-    tried(&format!("starting {}", request.kind), start)
+    let start = || Ok(client.request(&START, "", &(), request, LONG_TIMEOUT)?.value.summary.id);
+    with_retry(&format!("starting {}", request.kind), start)
 }
 
 /// Shows an operator at a terminal how to continue after an interruption, which may leave no time to print.
 pub(super) fn announce(id: u64) {
     if io::stderr().is_terminal() {
-        output::say(format!(
+        output::print_stderr(format!(
             "shardloom: running as operation {id}. If this command is interrupted, calls fail until you run \
              `shardloom operations resume {id}`"
         ));
@@ -55,8 +55,8 @@ pub(super) fn announce(id: u64) {
 }
 
 /// Aborts an operation.
-pub(super) fn abort(client: &Client, id: u64) -> Result<Answer<Aborted>, ClientError> {
-    client.ask(&ABORT, &id.to_string(), &(), &(), SLOW)
+pub(super) fn abort(client: &Client, id: u64) -> Result<ApiResponse<Aborted>, ClientError> {
+    client.request(&ABORT, &id.to_string(), &(), &(), LONG_TIMEOUT)
 }
 
 /// Aborts an operation for an operator, and prints the state that this leaves. Prompts first if that is a
@@ -65,12 +65,12 @@ pub(super) fn confirm_and_abort(
     global: &Global,
     client: &Client,
     operation: &AdminOperation,
-    reader: Reader,
+    reader: PromptMode,
 ) -> anyhow::Result<()> {
     let id = operation.summary.id;
-    if operation.replaces_state && reader == Reader::Person {
+    if operation.replaces_state && reader == PromptMode::Interactive {
         let resume = format!("`shardloom operations resume {id}`");
-        question::go_on(&format!(
+        prompt::confirm(&format!(
             "{} To finish the operation instead, run {resume}.",
             consequence(operation)
         ))?;

@@ -14,11 +14,11 @@ use super::backup_dir::BackupDir;
 use super::client::Client;
 use super::global::Global;
 use super::operation_client;
-use super::question::Reader;
+use super::prompt::PromptMode;
 use super::restore::Restore;
 use super::table::{Align, Table};
 use super::to_objects::ToObjects;
-use super::to_objects_plan::Plan;
+use super::to_objects_plan::ConversionPlan;
 
 /// List, resume or abort backups, restores and conversions.
 ///
@@ -31,11 +31,11 @@ use super::to_objects_plan::Plan;
   shardloom operations abort 412")]
 pub struct Operations {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<OperationsAction>,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum OperationsAction {
     /// Resume an interrupted operation.
     ///
     /// The command needs access to the operation's backup directory.
@@ -67,7 +67,7 @@ enum Action {
 /// The arguments of an interrupted command.
 #[derive(Parser)]
 #[command(no_binary_name = true)]
-struct Recorded<T: Args> {
+struct RecordedArgs<T: Args> {
     #[command(flatten)]
     arguments: T,
 }
@@ -78,18 +78,23 @@ impl Operations {
         match self.action {
             None => {
                 let list = client.read(&LIST)?;
-                global.output().print(&list.json, || text(&list.value))
+                global.output().print(&list.json, || format_list(&list.value))
             }
-            Some(Action::Resume { id, directory }) => resume(global, &client, id, directory),
-            Some(Action::Abort { id, yes }) => {
+            Some(OperationsAction::Resume { id, directory }) => resume(global, &client, id, directory),
+            Some(OperationsAction::Abort { id, yes }) => {
                 let list = operation_client::list(&client)?;
-                operation_client::confirm_and_abort(global, &client, running(&list, id)?, Reader::of(yes))
+                operation_client::confirm_and_abort(
+                    global,
+                    &client,
+                    find_running(&list, id)?,
+                    PromptMode::detect(yes),
+                )
             }
         }
     }
 }
 
-fn running(list: &OperationList, id: u64) -> anyhow::Result<&AdminOperation> {
+fn find_running(list: &OperationList, id: u64) -> anyhow::Result<&AdminOperation> {
     let unknown = || format!("operation {id} not found; run `shardloom operations` to list operations");
     let operation = list.get(id).with_context(unknown)?;
     ensure!(
@@ -102,7 +107,7 @@ fn running(list: &OperationList, id: u64) -> anyhow::Result<&AdminOperation> {
 
 fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>) -> anyhow::Result<()> {
     let list = operation_client::list(client)?;
-    let operation = running(&list, id)?;
+    let operation = find_running(&list, id)?;
     let Some(directory) = directory.or(operation.directory.as_ref().map(PathBuf::from)) else {
         bail!("operation {id} has no recorded backup directory; specify it with --directory");
     };
@@ -133,13 +138,15 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
 
 /// Checks that `directory` has the files with which a restore or a conversion was started.
 fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Result<()> {
-    let is_own = match operation.summary.kind {
+    let is_match = match operation.summary.kind {
         OperationType::Restore => operation.backup == Some(BackupDir::open(directory)?.2.to_string()),
-        OperationType::ToObjects => Plan::read(directory).is_some_and(|plan| plan.token == operation.token),
+        OperationType::ToObjects => {
+            ConversionPlan::read(directory).is_some_and(|plan| plan.token == operation.token)
+        }
         OperationType::Backup | OperationType::Unknown => true,
     };
     ensure!(
-        is_own,
+        is_match,
         "{} does not contain the backup of operation {}; nothing was changed. The operation was started with \
          {}. If that directory has moved, pass its new path with --directory",
         directory.display(),
@@ -150,11 +157,11 @@ fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Resu
 }
 
 fn parse<T: Args>(arguments: Vec<OsString>) -> anyhow::Result<T> {
-    Ok(Recorded::<T>::try_parse_from(arguments).context("the recorded options are not valid")?.arguments)
+    Ok(RecordedArgs::<T>::try_parse_from(arguments).context("the recorded options are not valid")?.arguments)
 }
 
-/// The workloads that an operation locks.
-pub(super) fn locks(operation: &OperationSummary) -> String {
+/// Formats the workloads that an operation locks.
+pub(super) fn format_locks(operation: &OperationSummary) -> String {
     match (operation.kind, &operation.workloads[..]) {
         (OperationType::Restore, []) => "all workloads".to_owned(),
         (_, names) => names.join(", "),
@@ -169,7 +176,7 @@ fn phase(operation: &AdminOperation) -> &'static str {
     }
 }
 
-fn text(list: &OperationList) -> String {
+fn format_list(list: &OperationList) -> String {
     if list.index.is_none() {
         return "Operations are not recorded below format level 10. Upgrade all nodes to enable them."
             .to_owned();
@@ -185,7 +192,7 @@ fn text(list: &OperationList) -> String {
             operation.summary.kind.to_string(),
             operation.state.to_string(),
             phase(operation).to_owned(),
-            locks(&operation.summary),
+            format_locks(&operation.summary),
             operation.directory.clone().unwrap_or_default(),
         ]);
     }

@@ -1,4 +1,4 @@
-//! What commands print on standard output: text for people, or one JSON value for programs.
+//! Command output on stdout: human-readable text, or a single JSON value.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -7,68 +7,60 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use shardloom_api::text::in_lines;
+use shardloom_api::text::escape_multiline;
 
-use super::screen::{Tone, painted};
+use super::terminal::{LineStyle, colorize};
 
-/// How long a process that ends waits for its last words to be taken.
-const LAST_WORDS_WAIT: Duration = Duration::from_secs(5);
+/// How long an exiting process waits for its final message to be written.
+const FINAL_MESSAGE_WAIT: Duration = Duration::from_secs(5);
 
-/// Where results go, and in which form.
+/// Prints results as text or JSON.
 pub struct Output {
     json: bool,
 }
 
 impl Output {
-    /// Text, or JSON.
     pub fn new(json: bool) -> Self {
         Self { json }
     }
 
-    /// Whether programs read this.
     pub fn is_json(&self) -> bool {
         self.json
     }
 
-    /// Prints a result: as JSON for programs, or as `text` for people.
-    ///
-    /// # Errors
-    /// If standard output cannot be written.
+    /// Prints a result, either as JSON or as `text`.
     pub fn print(&self, value: &Value, text: impl FnOnce() -> String) -> anyhow::Result<()> {
-        self.print_toned(value, text, |_| Tone::Plain)
+        self.print_colored(value, text, |_| LineStyle::Plain)
     }
 
-    /// The same, with each line in the colour of how much it matters.
-    pub(super) fn print_toned(
+    /// Like [`Output::print`], but colours each line by its severity.
+    pub(super) fn print_colored(
         &self,
         value: &Value,
         text: impl FnOnce() -> String,
-        tone: impl Fn(&str) -> Tone,
+        tone: impl Fn(&str) -> LineStyle,
     ) -> anyhow::Result<()> {
-        let mut shown =
-            if self.json { serde_json::to_string_pretty(value)? } else { painted(&in_lines(&text()), tone) };
-        if !shown.is_empty() && !shown.ends_with('\n') {
-            shown.push('\n');
+        let mut rendered = if self.json {
+            serde_json::to_string_pretty(value)?
+        } else {
+            colorize(&escape_multiline(&text()), tone)
+        };
+        if !rendered.is_empty() && !rendered.ends_with('\n') {
+            rendered.push('\n');
         }
-        self.bytes(shown.as_bytes())
+        self.print_bytes(rendered.as_bytes())
     }
 
-    /// Prints what a workload has answered: as it is for programs, as text on a terminal.
-    ///
-    /// # Errors
-    /// If standard output cannot be written.
-    pub fn answer(&self, bytes: &[u8]) -> anyhow::Result<()> {
+    /// Prints a workload's reply: as sanitized text on a terminal, and unchanged otherwise.
+    pub fn print_reply(&self, bytes: &[u8]) -> anyhow::Result<()> {
         if io::stdout().is_terminal() {
-            return self.bytes(in_lines(&String::from_utf8_lossy(bytes)).as_bytes());
+            return self.print_bytes(escape_multiline(&String::from_utf8_lossy(bytes)).as_bytes());
         }
-        self.bytes(bytes)
+        self.print_bytes(bytes)
     }
 
-    /// Prints bytes as they are.
-    ///
-    /// # Errors
-    /// If standard output cannot be written.
-    pub fn bytes(&self, bytes: &[u8]) -> anyhow::Result<()> {
+    /// Prints bytes unchanged.
+    pub fn print_bytes(&self, bytes: &[u8]) -> anyhow::Result<()> {
         let mut out = io::stdout().lock();
         out.write_all(bytes)?;
         out.flush()?;
@@ -76,28 +68,28 @@ impl Output {
     }
 }
 
-/// Says something to people on standard error. Where nobody reads, it is lost, and nothing else.
-pub fn say(words: impl Display) {
-    let _ = writeln!(io::stderr(), "{words}");
+/// Prints a line to stderr, ignoring write errors.
+pub fn print_stderr(message: impl Display) {
+    let _ = writeln!(io::stderr(), "{message}");
 }
 
-/// Shows people something on standard output, where a command goes on whether anybody reads it or not.
-pub fn show(words: impl Display) {
-    let _ = writeln!(io::stdout(), "{words}");
+/// Prints a line to stdout, ignoring write errors, for commands that keep running without a reader.
+pub fn print_stdout(message: impl Display) {
+    let _ = writeln!(io::stdout(), "{message}");
 }
 
-/// Says why the process ends. It ends though its reader has paused.
-pub fn say_last(words: String) {
-    let (done, said) = sync_channel(1);
+/// Prints the reason for exiting to stderr. A stalled reader does not keep the process from exiting.
+pub fn print_final(message: String) {
+    let (done, written) = sync_channel(1);
     std::thread::spawn(move || {
-        say(words);
+        print_stderr(message);
         let _ = done.send(());
     });
-    let _ = said.recv_timeout(LAST_WORDS_WAIT);
+    let _ = written.recv_timeout(FINAL_MESSAGE_WAIT);
 }
 
-/// Whether a command failed only because nobody reads its output any more, as under `| head`.
-pub fn reader_left(error: &anyhow::Error) -> bool {
+/// Returns whether a command failed only because its output was closed, as with `| head`.
+pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let broken = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
     error.downcast_ref::<io::Error>().is_some_and(broken)
 }

@@ -1,32 +1,32 @@
-//! Whether a node is asked by https or by plain HTTP, and what is said where a token goes over the net in the clear.
+//! Chooses between HTTPS and plain HTTP, and warns when a token is sent over the network unencrypted.
 
 use std::sync::Once;
 use std::time::Duration;
 
-use super::agents::{Agents, is_here};
+use super::agents::{Agents, is_loopback};
 use super::bars;
-use super::waiting::Wait;
+use super::waiting::WaitReporter;
 
-/// How long a node may take to show whether it has a certificate.
-const LOOK_MAX: Duration = Duration::from_secs(3);
+/// Timeout for probing whether a node has a certificate.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Whether a token may go over the net in the clear.
+/// Policy for sending a token unencrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PlainHttp {
-    /// It does, and people are told.
-    Told,
-    /// The user has said that the net is to be trusted.
+    /// Send it, with a warning.
+    Warn,
+    /// The user has declared the network trusted.
     Allowed,
 }
 
-/// Said once: a command asks many times.
-static TOLD: Once = Once::new();
+/// Limits the warning to once per process, because a command sends many requests.
+static WARNED: Once = Once::new();
 
-/// Says that a token goes to this server in the clear, if that is so.
-pub(super) fn warn_of(server: &str) {
-    if goes_in_the_clear(server) {
-        TOLD.call_once(|| {
-            bars::say_above(format!(
+/// Warns if a token sent to `server` would be unencrypted.
+pub(super) fn warn_if_unencrypted(server: &str) {
+    if is_unencrypted_remote(server) {
+        WARNED.call_once(|| {
+            bars::print_above(format!(
                 "shardloom: warning: your token is sent to {server} unencrypted and could be intercepted. \
                  Use an https:// address (start the node with --http-cert and --http-key), or pass \
                  --plain-http if you trust the network"
@@ -35,26 +35,27 @@ pub(super) fn warn_of(server: &str) {
     }
 }
 
-fn goes_in_the_clear(server: &str) -> bool {
-    server.starts_with("http://") && !is_here(server)
+fn is_unencrypted_remote(server: &str) -> bool {
+    server.starts_with("http://") && !is_loopback(server)
 }
 
-/// The server with a scheme: where none is given, https for a node beyond this machine that has a certificate, whether it is trusted or not.
+/// Adds a scheme to `server` if it has none. Uses HTTPS for a remote node that has a certificate, whether or
+/// not it is trusted.
 pub(super) fn with_scheme(agents: &Agents, server: &str) -> String {
     let server = server.trim().trim_end_matches('/');
-    if server.contains("://") || is_here(server) || !has_certificate(agents, server) {
-        return crate::credentials::normalised(server);
+    if server.contains("://") || is_loopback(server) || !has_certificate(agents, server) {
+        return crate::credentials::normalize_url(server);
     }
     format!("https://{server}")
 }
 
 fn has_certificate(agents: &Agents, server: &str) -> bool {
-    let _wait = Wait::of(format!("checking whether {server} supports HTTPS"));
+    let _wait = WaitReporter::new(format!("checking whether {server} supports HTTPS"));
     let server = format!("https://{server}");
-    let look = agents.to(&server).get(format!("{server}/healthz"));
-    match look.config().timeout_global(Some(LOOK_MAX)).build().call() {
+    let probe = agents.for_server(&server).get(format!("{server}/healthz"));
+    match probe.config().timeout_global(Some(PROBE_TIMEOUT)).build().call() {
         Ok(_) => true,
-        // Of a node with plain HTTP, the same library says that what comes is no message of TLS.
+        // For a plain HTTP node, the library reports an invalid TLS message instead.
         Err(error) => error.to_string().contains("certificate"),
     }
 }
@@ -64,16 +65,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_goes_in_the_clear_over_plain_http_beyond_this_machine() {
+    fn only_remote_http_is_unencrypted() {
         for server in
             ["http://10.0.0.2:7080", "http://node-1", "http://[fe80::1]:7080", "http://127.example:1"]
         {
-            assert!(goes_in_the_clear(server), "{server}");
+            assert!(is_unencrypted_remote(server), "{server}");
         }
         for server in
             ["https://10.0.0.2:7080", "http://127.0.0.1:7080", "http://LOCALHOST", "http://[::1]:7080/"]
         {
-            assert!(!goes_in_the_clear(server), "{server}");
+            assert!(!is_unencrypted_remote(server), "{server}");
         }
     }
 }

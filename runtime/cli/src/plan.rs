@@ -1,21 +1,21 @@
-//! `shardloom plan`: what would move, and why.
+//! `shardloom plan`: previews which shards would move, and why.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::client::{Client, SLOW};
+use super::client::{Client, LONG_TIMEOUT};
 use super::deploy::upload;
 use super::global::Global;
+use super::node_selector;
 use super::table::{Align, Table};
-use super::which_node;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::plan::{Levelling, NodeOutlook, PLAN, Plan as Planned, PlanQuery, PlannedMove};
 use shardloom_api::weigher::BuiltInWeigher;
 
-/// Moves that are shown to people; programs get all.
-const SHOWN_MAX: usize = 40;
+/// Maximum number of moves in text output. JSON output lists all.
+const LISTED_MAX: usize = 40;
 
 /// Preview the shard moves of a rebalance.
 ///
@@ -45,12 +45,12 @@ pub struct Plan {
 impl Plan {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        let plan = client.ask(&PLAN, "", &self.query(&client)?, &(), SLOW)?;
-        global.output().print(&plan.json, || text(&plan.value))
+        let plan = client.request(&PLAN, "", &self.query(&client)?, &(), LONG_TIMEOUT)?;
+        global.output().print(&plan.json, || format_plan(&plan.value))
     }
 
     fn query(&self, client: &Client) -> anyhow::Result<PlanQuery> {
-        let without = self.without.iter().map(|node| which_node::meant(client, node));
+        let without = self.without.iter().map(|node| node_selector::resolve(client, node));
         Ok(PlanQuery {
             without: without.collect::<anyhow::Result<Vec<_>>>()?.join(","),
             with_nodes: self.with_nodes,
@@ -64,7 +64,7 @@ impl Plan {
     }
 }
 
-fn text(plan: &Planned) -> String {
+fn format_plan(plan: &Planned) -> String {
     let mut text = format!(
         "moves      {} shard(s), {} replica(s) to copy, {} total{}\n",
         plan.moves.len(),
@@ -98,14 +98,14 @@ fn text(plan: &Planned) -> String {
     if plan.levelling == Levelling::Paused {
         text.push_str("rebalance  paused; the leader will not rebalance automatically\n");
     }
-    if let Some(threshold) = level_enough(plan) {
+    if let Some(threshold) = limiting_threshold(plan) {
         text.push_str(&format!(
             "balance    no moves needed: every node is within {threshold}% of its fair share \
              (balance_threshold); run `shardloom rebalance now` to rebalance anyway\n"
         ));
     }
-    text.push_str(&moves(&plan.moves));
-    text.push_str(&nodes(&plan.nodes));
+    text.push_str(&format_moves(&plan.moves));
+    text.push_str(&format_nodes(&plan.nodes));
     text.push_str(&match (&plan.why_not, plan.moves.is_empty()) {
         (Some(why_not), _) => format!("\nplan {} cannot be applied: {why_not}\n", plan.plan),
         (None, true) => String::new(),
@@ -114,8 +114,9 @@ fn text(plan: &Planned) -> String {
     text
 }
 
-/// The threshold, in percent, if it alone is why nothing would move: some node is off its share by more than whole numbers make it.
-fn level_enough(plan: &Planned) -> Option<u32> {
+/// Returns the balance threshold in percent, if it is the only reason that nothing would move. That requires
+/// some node to deviate from its share by more than rounding explains.
+fn limiting_threshold(plan: &Planned) -> Option<u32> {
     let threshold = plan.balance_threshold?;
     if !plan.moves.is_empty() || plan.resting > 0 || plan.under_way > 0 || plan.why_not.is_some() {
         return None;
@@ -127,7 +128,7 @@ fn level_enough(plan: &Planned) -> Option<u32> {
     (within && off).then_some(threshold)
 }
 
-fn moves(moves: &[PlannedMove]) -> String {
+fn format_moves(moves: &[PlannedMove]) -> String {
     if moves.is_empty() {
         return String::new();
     }
@@ -140,23 +141,23 @@ fn moves(moves: &[PlannedMove]) -> String {
         ("COPY", Align::Right),
         ("REASON", Align::Left),
     ]);
-    for one in moves.iter().take(SHOWN_MAX) {
+    for planned in moves.iter().take(LISTED_MAX) {
         table.row([
-            one.shard.to_string(),
-            one.from.clone().unwrap_or_default(),
-            one.to.clone(),
-            one.gains.join(","),
-            one.loses.join(","),
-            one.copy_bytes.map(|bytes| HumanBytes(bytes).to_string()).unwrap_or_default(),
-            one.why.clone(),
+            planned.shard.to_string(),
+            planned.from.clone().unwrap_or_default(),
+            planned.to.clone(),
+            planned.gains.join(","),
+            planned.loses.join(","),
+            planned.copy_bytes.map(|bytes| HumanBytes(bytes).to_string()).unwrap_or_default(),
+            planned.why.clone(),
         ]);
     }
-    let more = moves.len().saturating_sub(SHOWN_MAX);
+    let more = moves.len().saturating_sub(LISTED_MAX);
     let more = if more > 0 { format!("and {more} more; use --json to list all\n") } else { String::new() };
     format!("\n{table}{more}")
 }
 
-fn nodes(nodes: &[NodeOutlook]) -> String {
+fn format_nodes(nodes: &[NodeOutlook]) -> String {
     let mut table = Table::new(&[
         ("NODE", Align::Left),
         ("CAPACITY", Align::Right),
@@ -194,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_says_what_moves_why_and_how_to_have_it_done() {
+    fn plan_shows_moves_and_apply_command() {
         let carried =
             |owned, load| json!({ "owned": owned, "owned_weight": owned, "held": owned, "load": load });
         let mut reply = json!({
@@ -204,7 +205,7 @@ mod tests {
                         "copy_bytes": 4096 }],
             "nodes": [{ "node": "aa", "capacity": 100, "before": carried(3, 1.5), "after": carried(2, 1.0) }],
         });
-        let shown = text(&serde_json::from_value(reply.clone()).unwrap());
+        let output = format_plan(&serde_json::from_value(reply.clone()).unwrap());
         for part in [
             "1 shard(s), 1 replica(s) to copy, 4.00 KiB",
             "150% of its fair share, 100%",
@@ -212,17 +213,20 @@ mod tests {
             "has no shards yet",
             "rebalance now --plan 00000000000000aa",
         ] {
-            assert!(shown.contains(part), "{part:?} is not in {shown}");
+            assert!(output.contains(part), "{part:?} is not in {output}");
         }
-        let still = json!({ "balance_threshold": 10, "nodes": [
+        let no_moves = json!({ "balance_threshold": 10, "nodes": [
             { "node": "aa", "before": carried(107, 1.07), "after": carried(107, 1.07) },
             { "node": "bb", "before": carried(93, 0.93), "after": carried(93, 0.93) },
         ]});
-        let level = text(&serde_json::from_value(still).unwrap());
-        assert!(level.contains("within 10% of its fair share") && level.contains("rebalance now"), "{level}");
-        assert!(!shown.contains("balance_threshold"), "{shown}");
+        let balanced = format_plan(&serde_json::from_value(no_moves).unwrap());
+        assert!(
+            balanced.contains("within 10% of its fair share") && balanced.contains("rebalance now"),
+            "{balanced}"
+        );
+        assert!(!output.contains("balance_threshold"), "{output}");
         reply["why_not"] = json!("the plan assumes nodes that have not joined");
-        let shown = text(&serde_json::from_value(reply.clone()).unwrap());
-        assert!(shown.contains("cannot be applied") && !shown.contains("rebalance now"), "{shown}");
+        let output = format_plan(&serde_json::from_value(reply.clone()).unwrap());
+        assert!(output.contains("cannot be applied") && !output.contains("rebalance now"), "{output}");
     }
 }

@@ -1,31 +1,31 @@
-//! Progress on standard error: a bar where somebody is watching, words now and then where not.
+//! Progress on stderr: a bar on a terminal, and periodic messages otherwise.
 
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::bars;
-use super::waiting::tell_of;
+use super::waiting::report_hidden_bar;
 
-/// How often a spinner turns.
+/// Interval between spinner frames.
 const TICK: Duration = Duration::from_millis(120);
 
-/// A bar for bytes on their way out.
+/// Creates a bar for an upload.
 pub fn upload(bytes: usize) -> ProgressBar {
     let style =
         ProgressStyle::with_template("uploading {bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta} left");
-    begun(bar(bytes as u64, style).with_message("bytes uploaded"))
+    start(bar(bytes as u64, style).with_message("bytes uploaded"))
 }
 
-/// A bar for things that become so one after another.
-pub fn count(what: &'static str, total: u64) -> ProgressBar {
+/// Creates a bar that counts completed items.
+pub fn count(label: &'static str, total: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {bar:40} {pos}/{len} {elapsed}");
-    begun(bar(total, style).with_message(what))
+    start(bar(total, style).with_message(label))
 }
 
-/// A spinner for a wait whose end cannot be foretold.
-pub fn wait(what: impl Into<String>) -> ProgressBar {
-    let spinner = begun(ProgressBar::new_spinner().with_message(what.into()));
+/// Creates a spinner for a wait of unknown length.
+pub fn spinner(label: impl Into<String>) -> ProgressBar {
+    let spinner = start(ProgressBar::new_spinner().with_message(label.into()));
     spinner.enable_steady_tick(TICK);
     spinner
 }
@@ -38,10 +38,10 @@ fn bar(total: u64, style: Result<ProgressStyle, indicatif::style::TemplateError>
     }
 }
 
-fn begun(bar: ProgressBar) -> ProgressBar {
-    bars::begin(&bar);
+fn start(bar: ProgressBar) -> ProgressBar {
+    bars::register(&bar);
     if bar.is_hidden() {
-        tell_of(bar.downgrade());
+        report_hidden_bar(bar.downgrade());
     }
     bar
 }

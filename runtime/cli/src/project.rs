@@ -1,4 +1,4 @@
-//! A directory with the source of a workload: what `new` makes and `build` builds.
+//! A project directory with a workload's source, as created by `new` and built by `build`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -6,22 +6,21 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use shardloom_api::text::{look_alike, saved};
+use shardloom_api::text::{confusable_hint, decode};
 
 use super::deploy_options::{DeployOptions, is_unset};
 
-/// The file that says what a directory is.
+/// Name of the project's manifest file.
 pub(super) const PROJECT_FILE: &str = "shardloom.toml";
 
-/// What the file says.
+/// Contents of the project's manifest file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Project {
-    /// The workload's name, and its component's.
+    /// Name of the workload and of its component.
     pub(super) name: String,
-    /// What it is written in.
     pub(super) language: Language,
-    /// What a deploy of it says.
+    /// Default deploy options.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub(super) deploy: DeployOptions,
 }
@@ -51,10 +50,7 @@ pub(super) enum Language {
 }
 
 impl Project {
-    /// Reads what a directory is.
-    ///
-    /// # Errors
-    /// If it is none of ours, or its file makes no sense.
+    /// Reads and validates the manifest of the project in `directory`.
     pub(super) fn open(directory: &Path) -> anyhow::Result<Project> {
         let path = directory.join(PROJECT_FILE);
         let text = match std::fs::read(&path) {
@@ -66,23 +62,20 @@ impl Project {
             ),
             Err(error) => return Err(error).context(path.display().to_string()),
         };
-        let text = saved(&text).with_context(|| path.display().to_string())?;
+        let text = decode(&text).with_context(|| path.display().to_string())?;
         let project: Project =
-            toml::from_str(&text).with_context(|| format!("{}{}", path.display(), look_alike(&text)))?;
+            toml::from_str(&text).with_context(|| format!("{}{}", path.display(), confusable_hint(&text)))?;
         check_name(&project.name).with_context(|| path.display().to_string())?;
         Ok(project)
     }
 
-    /// Where its component goes.
-    pub(super) fn component(&self, directory: &Path) -> PathBuf {
+    /// Returns the path of the built component.
+    pub(super) fn component_path(&self, directory: &Path) -> PathBuf {
         directory.join(format!("{}.wasm", self.name))
     }
 }
 
-/// Checks a name that is to be a workload's, a package's and a file's.
-///
-/// # Errors
-/// If one of them would not take it.
+/// Checks that `name` is valid as a workload, package and file name.
 pub(super) fn check_name(name: &str) -> anyhow::Result<()> {
     const NAME_BYTES_MAX: usize = 64;
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -116,25 +109,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_says_what_it_is_or_is_refused_with_words() {
+    fn open_validates_manifest() {
         let directory = tempfile::tempdir().unwrap();
-        let refusal = || format!("{:#}", Project::open(directory.path()).unwrap_err());
-        assert!(refusal().contains("shardloom new"));
+        let open_error = || format!("{:#}", Project::open(directory.path()).unwrap_err());
+        assert!(open_error().contains("shardloom new"));
         let write = |text: &str| std::fs::write(directory.path().join(PROJECT_FILE), text).unwrap();
         write("name = \"a b\"\nlanguage = \"rust\"");
-        assert!(refusal().contains("invalid project name"));
+        assert!(open_error().contains("invalid project name"));
         write("name = \"a\"\nlanguage = \"cobol\"");
-        assert!(refusal().contains("cobol"));
+        assert!(open_error().contains("cobol"));
         write("name = \"a-1\"\nlanguage = \"python\"");
         let project = Project::open(directory.path()).unwrap();
         let deploy = DeployOptions::default();
         assert_eq!(project, Project { name: "a-1".into(), language: Language::Python, deploy });
-        assert_eq!(project.component(Path::new("x")), Path::new("x/a-1.wasm"));
+        assert_eq!(project.component_path(Path::new("x")), Path::new("x/a-1.wasm"));
         for word in ["ts", "typescript"] {
             write(&format!("name = \"a\"\nlanguage = \"{word}\""));
             assert_eq!(Project::open(directory.path()).unwrap().language, Language::Typescript);
         }
         write("name = \"a\"\nlanguage = \"c\"\n[deploy]\nkey_from = \"body\"");
-        assert!(refusal().contains("is not a valid key source"));
+        assert!(open_error().contains("is not a valid key source"));
     }
 }

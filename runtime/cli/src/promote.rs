@@ -1,9 +1,9 @@
-//! `shardloom promote`: a canary becomes the version of all shards.
+//! `shardloom promote`: rolls out a canary to all shards.
 
 use clap::Args;
 use shardloom_api::workloads::{PROMOTE, VersionChange};
 
-use super::client::SLOW;
+use super::client::LONG_TIMEOUT;
 use super::global::Global;
 
 /// Roll out a workload's canary to all shards.
@@ -17,7 +17,7 @@ pub struct Promote {
 
 impl Promote {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let changed = global.client()?.ask(&PROMOTE, &self.name, &(), &(), SLOW)?;
+        let changed = global.client()?.request(&PROMOTE, &self.name, &(), &(), LONG_TIMEOUT)?;
         let VersionChange { name, version, before, .. } = changed.value;
         global.output().print(&changed.json, || {
             format!(

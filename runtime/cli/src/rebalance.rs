@@ -1,10 +1,10 @@
-//! `shardloom rebalance`: have a plan carried out, and pause what the leader does by itself.
+//! `shardloom rebalance`: applies a plan, or pauses and resumes automatic rebalancing.
 
 use clap::{Args, Subcommand};
 use shardloom_api::plan::{Order, REBALANCE};
 use shardloom_api::settings::{self, Value};
 
-use super::client::QUICK;
+use super::client::SHORT_TIMEOUT;
 use super::global::Global;
 
 /// Start, pause or resume shard rebalancing.
@@ -14,11 +14,11 @@ use super::global::Global;
   shardloom rebalance pause")]
 pub struct Rebalance {
     #[command(subcommand)]
-    action: Action,
+    action: RebalanceAction,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum RebalanceAction {
     /// Rebalance shards now.
     ///
     /// Without `--plan`, moves shards to correct any imbalance, however small.
@@ -46,24 +46,24 @@ enum Action {
 impl Rebalance {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        let set = |levelling: &str| {
-            let settings = [("levelling".to_owned(), Value::Text(levelling.to_owned()))].into();
-            client.ask(&settings::SET, "", &(), &settings, QUICK)
+        let set = |value: &str| {
+            let settings = [("levelling".to_owned(), Value::Text(value.to_owned()))].into();
+            client.request(&settings::SET, "", &(), &settings, SHORT_TIMEOUT)
         };
         let (json, text) = match self.action {
-            Action::Now { plan } => {
+            RebalanceAction::Now { plan } => {
                 let plan = plan.map(|plan| plan.parse()).transpose()?;
-                let ordered = client.ask(&REBALANCE, "", &(), &Order { plan }, QUICK)?;
-                (ordered.json, told(ordered.value.moves))
+                let ordered = client.request(&REBALANCE, "", &(), &Order { plan }, SHORT_TIMEOUT)?;
+                (ordered.json, format_moves(ordered.value.moves))
             }
-            Action::Pause => (set("off")?.json, "paused rebalancing".into()),
-            Action::Resume => (set("on")?.json, "resumed rebalancing".into()),
+            RebalanceAction::Pause => (set("off")?.json, "paused rebalancing".into()),
+            RebalanceAction::Resume => (set("on")?.json, "resumed rebalancing".into()),
         };
         global.output().print(&json, || text)
     }
 }
 
-fn told(moves: u32) -> String {
+fn format_moves(moves: u32) -> String {
     match moves {
         0 => "no shards need to move".into(),
         moves => format!("moving {moves} shard(s); run `shardloom status` to see progress"),

@@ -1,4 +1,4 @@
-//! `shardloom repair shards`: shards that have lost too many replicas come back, and may lose data by that.
+//! `shardloom repair shards`: recovers shards that have lost too many replicas, possibly with data loss.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -9,15 +9,14 @@ use clap::Args;
 use shardloom_api::repair::{DAMAGED, Damage, Place, REPAIR, Repair, Survivor};
 use shardloom_api::shards::{SHARDS, ShardQuery, ShardState};
 
-use super::client::{Answer, Client, QUICK, SLOW};
+use super::client::{ApiResponse, Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::global::Global;
 use super::progress;
 use super::table::{Align, Table};
 
-/// How long repaired shards are waited for.
-const SERVED_MAX: Duration = Duration::from_secs(60);
-/// How often a wait looks again.
-const POLL: Duration = Duration::from_millis(300);
+/// How long to wait for repaired shards to be served.
+const SERVED_WAIT_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Recover shards that have lost a quorum of replicas.
 ///
@@ -33,7 +32,7 @@ const POLL: Duration = Duration::from_millis(300);
   shardloom repair shards
   shardloom repair shards --shard 7 --accept-data-loss
   shardloom repair shards --unavailable --accept-data-loss")]
-pub struct Shards {
+pub struct RepairShards {
     /// Repair this shard. Can be repeated.
     #[arg(long, value_name = "N", conflicts_with = "unavailable")]
     shard: Vec<u32>,
@@ -48,15 +47,12 @@ pub struct Shards {
     accept_empty: bool,
 }
 
-impl Shards {
-    /// Shows them, or recovers them.
-    ///
-    /// # Errors
-    /// The cluster refuses, or they are not served in time.
+impl RepairShards {
+    /// Lists the damaged shards, or repairs them and waits until they are served.
     pub fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
         if !self.accept_data_loss {
-            let Answer { mut json, value: mut damaged } = client.read(&DAMAGED)?;
+            let ApiResponse { mut json, value: mut damaged } = client.read(&DAMAGED)?;
             if let (Some(rows), false) = (json.as_array_mut(), self.shard.is_empty()) {
                 rows.retain(|row| self.shard.iter().any(|shard| row["shard"] == *shard));
                 damaged.retain(|damage| self.shard.contains(&damage.shard));
@@ -75,9 +71,10 @@ impl Shards {
                  replicas left"
             );
         }
-        let wanted = Repair { shards: self.shard, accept_data_loss: true, accept_empty: self.accept_empty };
-        let Answer { json, value: damaged } = client.ask(&REPAIR, "", &(), &wanted, SLOW)?;
-        served(&client, &damaged)?;
+        let request = Repair { shards: self.shard, accept_data_loss: true, accept_empty: self.accept_empty };
+        let ApiResponse { json, value: damaged } =
+            client.request(&REPAIR, "", &(), &request, LONG_TIMEOUT)?;
+        wait_until_served(&client, &damaged)?;
         global.output().print(&json, || match damaged.len() {
             0 => "every shard has enough replicas: nothing was done".into(),
             _ => {
@@ -102,17 +99,17 @@ fn summary(repaired: &[Damage]) -> String {
     text + "They are serving again."
 }
 
-/// What to do: nothing is lost where the nodes that are down come back.
+/// Returns advice for the operator. No data is lost if the nodes that are down come back.
 fn advice(damaged: &[Damage]) -> String {
     let few = format!("{} shard(s) have too few replicas left.", damaged.len());
-    let down: BTreeSet<&Place> = damaged.iter().flat_map(|one| &one.down).collect();
+    let down: BTreeSet<&Place> = damaged.iter().flat_map(|damage| &damage.down).collect();
     if down.is_empty() {
         return format!(
             "{few} To recover them, add --accept-data-loss. Writes stored only on the lost replicas will \
              be lost."
         );
     }
-    let down: Vec<String> = down.iter().map(|one| format!("{} ({})", one.node, one.http)).collect();
+    let down: Vec<String> = down.iter().map(|damage| format!("{} ({})", damage.node, damage.http)).collect();
     format!(
         "{few} These nodes are unreachable: {}. Start them first, each with its own data directory. Once \
          enough of them are back, the shards recover automatically with no data loss. Use \
@@ -130,7 +127,8 @@ fn table(damaged: Vec<Damage>) -> Table {
         ("DATA AT RISK", Align::Left),
     ]);
     for Damage { shard, replicas, survivors, may_be_lost, .. } in damaged {
-        let left = |one: &Survivor| format!("{}: {}, {}", one.node, one.epoch, one.position);
+        let left =
+            |survivor: &Survivor| format!("{}: {}, {}", survivor.node, survivor.epoch, survivor.position);
         let left: Vec<String> = survivors.iter().map(left).collect();
         let left = if left.is_empty() { "none".to_owned() } else { left.join("; ") };
         table.row([shard.to_string(), replicas.len().to_string(), left, may_be_lost]);
@@ -139,11 +137,11 @@ fn table(damaged: Vec<Damage>) -> Table {
 }
 
 /// Waits until the shards are served.
-fn served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> {
-    let end = Instant::now() + SERVED_MAX;
+fn wait_until_served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> {
+    let end = Instant::now() + SERVED_WAIT_MAX;
     let bar = progress::count("shards served", damaged.len() as u64);
     loop {
-        let shards = client.ask(&SHARDS, "", &ShardQuery::default(), &(), QUICK)?.value;
+        let shards = client.request(&SHARDS, "", &ShardQuery::default(), &(), SHORT_TIMEOUT)?.value;
         let is_served = |damage: &&Damage| {
             shards.iter().any(|shard| shard.shard == damage.shard && shard.state == ShardState::Served)
         };
@@ -156,13 +154,13 @@ fn served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> {
         if Instant::now() >= end {
             bar.finish_and_clear();
             bail!(
-                "{} of {} shard(s) are still unavailable after {SERVED_MAX:?}; check `shardloom shards`, \
+                "{} of {} shard(s) are still unavailable after {SERVED_WAIT_MAX:?}; check `shardloom shards`, \
                  then run this command again",
                 damaged.len() - count,
                 damaged.len()
             );
         }
-        thread::sleep(POLL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -171,13 +169,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_are_down_are_to_be_started_before_anything_is_given_up() {
+    fn advises_restart_before_data_loss() {
         let down = |node: &str| Place { node: node.into(), http: "10.0.0.2:7080".into() };
         let damage = |shard, down| Damage { shard, down, ..Damage::default() };
-        let said = advice(&[damage(1, vec![down("a2"), down("a3")]), damage(2, vec![down("a2")])]);
+        let output = advice(&[damage(1, vec![down("a2"), down("a3")]), damage(2, vec![down("a2")])]);
         let (start, loss) =
-            (said.find("Start them first").unwrap(), said.find("--accept-data-loss").unwrap());
-        assert!(start < loss && said.contains("a2 (10.0.0.2:7080), a3 ("), "{said}");
+            (output.find("Start them first").unwrap(), output.find("--accept-data-loss").unwrap());
+        assert!(start < loss && output.contains("a2 (10.0.0.2:7080), a3 ("), "{output}");
         let lost = advice(&[damage(1, Vec::new())]);
         assert!(!lost.contains("Start") && lost.contains("add --accept-data-loss"), "{lost}");
     }

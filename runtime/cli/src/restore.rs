@@ -1,6 +1,6 @@
-//! `shardloom restore`: a backup into a cluster that keeps nothing, or a part of it beside what goes on.
+//! `shardloom restore`: restores a whole backup into an empty cluster, or part of one into a running cluster.
 //!
-//! What is said to be restored was read back and compared, row by row.
+//! A restore is reported as successful only after every row has been read back and compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,15 +10,15 @@ use clap::Args;
 use serde_json::json;
 use shardloom_api::calendar;
 use shardloom_api::operations::OperationList;
-use shardloom_protocol::admission::Callers;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::admission::AuthMode;
+use shardloom_protocol::saved::SavedName;
 use shardloom_protocol::workload::StateScope;
 
 use super::client::Client;
 use super::global::Global;
-use super::question::{self, Reader};
-use super::restore_steps::Checked;
-use super::restore_whole::{Restoring, abort};
+use super::prompt::{self, PromptMode};
+use super::restore_full::{RestoreJob, abort};
+use super::restore_steps::VerifiedBackup;
 use super::{operation_client, output, restore_object, restore_partial, restore_versions};
 
 const PAUSED_UNTIL_DEPLOYED: &str =
@@ -81,15 +81,17 @@ impl Restore {
         client: &Client,
         seen: &OperationList,
     ) -> anyhow::Result<()> {
-        let Some(path) = &self.directory else { return give_up(client, global, seen, Reader::of(self.yes)) };
+        let Some(path) = &self.directory else {
+            return abort_restore(client, global, seen, PromptMode::detect(self.yes));
+        };
         let options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
         let invocation = operation_client::invocation(seen, path, options);
-        let backup = Checked::open(path)?;
+        let backup = VerifiedBackup::open(path)?;
         let mut names = backup.names();
         if self.no_deploy {
-            for kept in names.values_mut() {
-                if let KeptName::Deployed(workload) = kept {
-                    *kept = workload.undeployed();
+            for saved in names.values_mut() {
+                if let SavedName::Deployed(workload) = saved {
+                    *saved = workload.undeployed();
                 }
             }
         }
@@ -103,133 +105,133 @@ impl Restore {
                 for name in &mut names {
                     warn_of_omitted(restore_versions::trim([name]));
                 }
-                self.whole(Restoring { client, backup: &backup, names, invocation }, global)
+                self.run_full(RestoreJob { client, backup: &backup, names, invocation }, global)
             }
-            ([workload], Some(key)) => self.object(client, &backup, (workload, key), global),
+            ([workload], Some(key)) => self.run_object(client, &backup, (workload, key), global),
             (_, Some(_)) => bail!("--key requires exactly one --workload"),
             (wanted, None) => {
                 names.retain(|name, _| wanted.contains(name));
                 warn_of_omitted(restore_versions::trim(&mut names));
-                self.partial(Restoring { client, backup: &backup, names, invocation }, global)
+                self.run_partial(RestoreJob { client, backup: &backup, names, invocation }, global)
             }
         }
     }
 
-    fn object(
+    fn run_object(
         &self,
         client: &Client,
-        backup: &Checked,
+        backup: &VerifiedBackup,
         (workload, key): (&str, &str),
         global: &Global,
     ) -> anyhow::Result<()> {
-        let scope = backup.names().remove(workload).map(|kept| match kept {
-            KeptName::Deployed(workload) => workload.undeployed().scope_left(),
-            kept => kept.scope_left(),
+        let scope = backup.names().remove(workload).map(|saved| match saved {
+            SavedName::Deployed(workload) => workload.undeployed().remaining_scope(),
+            saved => saved.remaining_scope(),
         });
         ensure!(
             scope == Some(StateScope::Object),
             "cannot use --key: {workload} uses shard scope in this backup, so it has no objects"
         );
         let rows = restore_object::find(backup, workload, key)?;
-        self.ask(
+        self.confirm(
             &format!("The values, timers, messages and idempotency records of {key:?} in {workload}"),
             backup,
         )?;
         restore_object::replace(client, (workload, key), &rows)?;
-        let reply = json!({ "directory": self.shown_directory(), "workload": workload, "key": key, "rows": rows.len() });
+        let reply = json!({ "directory": self.directory_string(), "workload": workload, "key": key, "rows": rows.len() });
         global
             .output()
             .print(&reply, || format!("restored object {key} of {workload} ({} row(s))", rows.len()))
     }
 
-    fn partial(
+    fn run_partial(
         &self,
-        Restoring { client, backup, names, invocation }: Restoring<'_>,
+        RestoreJob { client, backup, names, invocation }: RestoreJob<'_>,
         global: &Global,
     ) -> anyhow::Result<()> {
         let listed = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
         let versions = if self.no_deploy { "" } else { " and versions" };
         let access_changes = access_changes(client, &names)?;
         for change in &access_changes {
-            output::say(format!("shardloom: warning: {change}"));
+            output::print_stderr(format!("shardloom: warning: {change}"));
         }
-        self.ask(&format!("The state{versions} of {listed}"), backup)?;
+        self.confirm(&format!("The state{versions} of {listed}"), backup)?;
         let rows = restore_partial::restore(client, backup, &names, invocation)?;
-        let left = backup.left(client, &names);
+        let follow_up = backup.follow_up(client, &names);
         let reply = json!({
-            "directory": self.shown_directory(),
+            "directory": self.directory_string(),
             "from_cluster_id": backup.manifest.cluster,
             "access_changes": access_changes,
             "names": Vec::from_iter(names.keys()),
             "rows": rows,
-            "paused": left.paused,
-            "missing_secrets": left.missing_secrets,
+            "paused": follow_up.paused,
+            "missing_secrets": follow_up.missing_secrets,
         });
         global.output().print(&reply, || {
-            let is_undeployed = self.no_deploy && left.paused.len() < names.len();
+            let is_undeployed = self.no_deploy && follow_up.paused.len() < names.len();
             let note = if is_undeployed { PAUSED_UNTIL_DEPLOYED } else { "" };
-            format!("restored {listed} ({rows} row(s)){note}{}", left.told())
+            format!("restored {listed} ({rows} row(s)){note}{}", follow_up.instructions())
         })
     }
 
-    /// The directory as text. JSON cannot hold a path that is not UTF-8.
-    fn shown_directory(&self) -> Option<String> {
+    /// Returns the directory as a string. JSON cannot hold a path that is not UTF-8.
+    fn directory_string(&self) -> Option<String> {
         self.directory.as_ref().map(|path| path.display().to_string())
     }
 
-    /// Asks before something is replaced.
-    fn ask(&self, what: &str, backup: &Checked) -> anyhow::Result<()> {
-        if Reader::of(self.yes) == Reader::Nobody {
+    /// Asks for confirmation before `target` is replaced.
+    fn confirm(&self, target: &str, backup: &VerifiedBackup) -> anyhow::Result<()> {
+        if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
             return Ok(());
         }
-        let then = calendar::utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
-        question::go_on(&format!(
-            "{what} will be replaced from the backup taken at {then}. All later changes, including pending \
+        let then = calendar::format_utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
+        prompt::confirm(&format!(
+            "{target} will be replaced from the backup taken at {then}. All later changes, including pending \
              messages, will be lost unless you save them with `shardloom backup` first."
         ))
     }
 
-    fn whole(&self, restoring: Restoring<'_>, global: &Global) -> anyhow::Result<()> {
-        let outcome = restoring.run()?;
+    fn run_full(&self, job: RestoreJob<'_>, global: &Global) -> anyhow::Result<()> {
+        let outcome = job.run()?;
         let is_unchanged = outcome.is_none();
-        let (restored, rest) = outcome.unwrap_or_default();
-        let manifest = &restoring.backup.manifest;
-        let left = restoring.backup.left(restoring.client, &restoring.names);
+        let (restored, config) = outcome.unwrap_or_default();
+        let manifest = &job.backup.manifest;
+        let follow_up = job.backup.follow_up(job.client, &job.names);
         let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
         let workloads = if self.no_deploy { 0 } else { manifest.workloads.len() };
         let reply = json!({
-            "directory": self.shown_directory(),
+            "directory": self.directory_string(),
             "from_cluster_id": manifest.cluster,
             "shards": manifest.shard_count,
             "shards_restored_now": restored,
             "rows": rows,
             "workloads": workloads,
-            "settings": rest.set,
-            "left_as_they_are": rest.left,
-            "paused": left.paused,
-            "missing_secrets": left.missing_secrets,
+            "settings": config.set,
+            "left_as_they_are": config.skipped,
+            "paused": follow_up.paused,
+            "missing_secrets": follow_up.missing_secrets,
         });
         global.output().print(&reply, || {
             let shards = manifest.shard_count;
             if is_unchanged {
                 return format!(
                     "the cluster already matches this backup; nothing was changed{}",
-                    left.told()
+                    follow_up.instructions()
                 );
             }
-            let mut told = format!("restored {shards} shard(s), {rows} row(s) and {workloads} workload(s)");
-            for (setting, value) in &rest.set {
-                told.push_str(&format!("\nset {setting} to {value}"));
+            let mut text = format!("restored {shards} shard(s), {rows} row(s) and {workloads} workload(s)");
+            for (setting, value) in &config.set {
+                text.push_str(&format!("\nset {setting} to {value}"));
             }
-            for left in &rest.left {
-                told.push_str(&format!("\n{left}"));
+            for follow_up in &config.skipped {
+                text.push_str(&format!("\n{follow_up}"));
             }
             if self.no_deploy {
-                told.push_str(PAUSED_UNTIL_DEPLOYED);
+                text.push_str(PAUSED_UNTIL_DEPLOYED);
             }
-            told + &left.told()
+            text + &follow_up.instructions()
         })?;
-        match rest.weigher_failed {
+        match config.weigher_error {
             Some(error) => Err(error.context("the restore completed, but the weigher failed")),
             None => Ok(()),
         }
@@ -239,7 +241,7 @@ impl Restore {
 fn warn_of_omitted(omitted: BTreeMap<String, Vec<u64>>) {
     for (name, versions) in omitted {
         let versions = Vec::from_iter(versions.iter().map(u64::to_string)).join(", ");
-        output::say(format!(
+        output::print_stderr(format!(
             "shardloom: warning: old version(s) {versions} of {name} are not restored, because one restore request \
              holds at most 2 MiB of settings. You cannot roll back to them"
         ));
@@ -247,15 +249,15 @@ fn warn_of_omitted(omitted: BTreeMap<String, Vec<u64>>) {
 }
 
 /// Describes each access restriction of a deployed workload that its restored versions lack.
-fn access_changes(client: &Client, names: &BTreeMap<String, KeptName>) -> anyhow::Result<BTreeSet<String>> {
+fn access_changes(client: &Client, names: &BTreeMap<String, SavedName>) -> anyhow::Result<BTreeSet<String>> {
     let mut changes = BTreeSet::new();
     for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
         let (name, current) = (&deployed.name, &deployed.spec);
-        let Some(KeptName::Deployed(restored)) = names.get(name) else { continue };
+        let Some(SavedName::Deployed(restored)) = names.get(name) else { continue };
         for spec in restored.running().map(|version| &version.spec) {
-            if current.callers != Callers::Open && spec.callers != current.callers {
+            if current.callers != AuthMode::Open && spec.callers != current.callers {
                 changes.insert(match spec.callers {
-                    Callers::Open => {
+                    AuthMode::Open => {
                         format!("the restore removes --callers from {name}: anyone can call it")
                     }
                     _ => format!("the restore changes --callers of {name}"),
@@ -269,11 +271,16 @@ fn access_changes(client: &Client, names: &BTreeMap<String, KeptName>) -> anyhow
     Ok(changes)
 }
 
-fn give_up(client: &Client, global: &Global, seen: &OperationList, reader: Reader) -> anyhow::Result<()> {
+fn abort_restore(
+    client: &Client,
+    global: &Global,
+    seen: &OperationList,
+    prompt_mode: PromptMode,
+) -> anyhow::Result<()> {
     if seen.index.is_some() {
         let running = seen.running().find(|operation| operation.replaces_state);
         let running = running.context("nothing to abort: no restore is in progress")?;
-        return operation_client::confirm_and_abort(global, client, running, reader);
+        return operation_client::confirm_and_abort(global, client, running, prompt_mode);
     }
     let rows = abort(client, None)?;
     global

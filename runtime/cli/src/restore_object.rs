@@ -4,30 +4,29 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use shardloom_api::Code;
 use shardloom_api::objects::{Mended, ObjectQuery, REPLACE, REPLACED_BYTES_MAX};
-use shardloom_objects::extract::{Extract, is_shared, shared_marker};
-use shardloom_objects::rows::Kind;
+use shardloom_objects::extract::{ObjectExtract, is_shared, shared_marker};
+use shardloom_objects::rows::RowKind;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
-use super::client::{Client, ClientError, Outgoing, SLOW};
-use super::restore_steps::Checked;
+use super::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use super::restore_steps::VerifiedBackup;
 use super::{backup_messages, output};
 
-/// The start of the error with which builds of format level 9 reject messages and idempotency records.
+/// Prefix of the error with which builds of format level 9 reject messages and idempotency records.
 const LEVEL_9_REJECTION: &str = "these are not the values and timers of";
 
-/// Returns an object's values, timers, messages and idempotency records in a backup.
-///
-/// # Errors
-/// The backup has no values, timers or messages for it.
-pub(super) fn find(backup: &Checked, workload: &str, key: &str) -> anyhow::Result<Vec<StateRow>> {
-    let exists = |rows: &[(Bytes, Bytes)]| rows.iter().any(|(row, _)| Kind::of(row) != Some(Kind::Reply));
+/// Returns an object's values, timers, messages and idempotency records from a backup. Fails if the backup
+/// has no values, timers or messages for the object.
+pub(super) fn find(backup: &VerifiedBackup, workload: &str, key: &str) -> anyhow::Result<Vec<StateRow>> {
+    let exists =
+        |rows: &[(Bytes, Bytes)]| rows.iter().any(|(row, _)| RowKind::from_row(row) != Some(RowKind::Reply));
     let mut rows = Vec::new();
     let shards = backup.manifest.shards.iter().zip(&backup.contents);
     for (entry, _) in shards.filter(|(_, contents)| contents.names.contains(workload)) {
-        let mut extract = Extract::of(key);
-        let read = |extract: &mut Extract<'_>| {
+        let mut extract = ObjectExtract::new(key);
+        let read = |extract: &mut ObjectExtract<'_>| {
             backup.directory.rows(entry, |row| match row.split_key()? {
-                (name, key) if name == workload => Ok(extract.see(key, row.value.clone())?),
+                (name, key) if name == workload => Ok(extract.add_row(key, row.value.clone())?),
                 _ => Ok(()),
             })
         };
@@ -45,11 +44,8 @@ pub(super) fn find(backup: &Checked, workload: &str, key: &str) -> anyhow::Resul
     Ok(rows.into_iter().map(|(key, value)| StateRow { key, value }).collect())
 }
 
-/// Replaces the object's state with these rows. Below format level 10, it restores only values and timers,
-/// and prints a warning.
-///
-/// # Errors
-/// The rows are too large, or the cluster rejects them.
+/// Replaces the object's state with these rows. Below format level 10, restores only values and timers, and
+/// prints a warning.
 pub(super) fn replace(client: &Client, object: (&str, &str), rows: &[StateRow]) -> anyhow::Result<()> {
     let (key, value) = shared_marker();
     let marker = StateRow { key, value };
@@ -66,7 +62,7 @@ pub(super) fn replace(client: &Client, object: (&str, &str), rows: &[StateRow]) 
     };
     // The count includes the marker only if the cluster has applied the shared rows.
     if restored <= rows.len() {
-        output::say(
+        output::print_stderr(
             "shardloom: warning: only values and timers were restored. The object's messages and \
              idempotency records are unchanged: upgrade all nodes to restore them too",
         );
@@ -87,15 +83,16 @@ fn send<'a>(
          workload into another cluster and copy the data from there",
         body.len()
     );
-    let outgoing = Outgoing::of(&REPLACE, workload, &ObjectQuery { key: key.to_owned() }).body(&body);
-    let outgoing = outgoing.header("content-type", REPLACE.takes.media_type()).deadline(SLOW);
-    let answer = client
-        .answer::<Mended>(outgoing)
+    let request =
+        OutgoingRequest::for_endpoint(&REPLACE, workload, &ObjectQuery { key: key.to_owned() }).body(&body);
+    let request = request.header("content-type", REPLACE.request_content.media_type()).deadline(LONG_TIMEOUT);
+    let response = client
+        .send_json::<Mended>(request)
         .with_context(|| format!("cannot restore object {key:?} of {workload}"))?;
-    Ok(answer.value.changes)
+    Ok(response.value.changes)
 }
 
 fn is_level_9_rejection(error: &anyhow::Error) -> bool {
-    let Some(ClientError::Refused { problem, .. }) = error.downcast_ref() else { return false };
+    let Some(ClientError::Rejected { problem, .. }) = error.downcast_ref() else { return false };
     problem.is(Code::BadRequest) && problem.detail.starts_with(LEVEL_9_REJECTION)
 }

@@ -1,4 +1,4 @@
-//! Restores some workloads of a backup, in the place of what they keep at present, while all others go on.
+//! Restores selected workloads from a backup, replacing their current state, while all others keep running.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,86 +9,84 @@ use shardloom_api::operations::{Invocation, OperationState};
 use shardloom_api::restore::{BEGIN, Begin, SHOW};
 use shardloom_api::status::STATUS;
 use shardloom_objects::messages::sender_of_mark;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 
-use super::client::{Client, ClientError, SLOW};
-use super::contents::Contents;
+use super::client::{Client, ClientError, LONG_TIMEOUT};
+use super::contents::ShardSummary;
 use super::manifest::ShardEntry;
-use super::restore_steps::{Checked, Take, end, send_rows};
-use super::shard_work::each_shard;
+use super::restore_steps::{RowSink, VerifiedBackup, end_restore, send_rows};
+use super::shard_work::map_shards;
 use super::{operation_client, output, progress};
 
-/// Gives the rows that a shard is to get.
-pub(super) type RowsOf<'a> = dyn Fn(&ShardEntry, &mut Take<'_>) -> anyhow::Result<()> + Sync + 'a;
+/// Produces the rows to restore to a shard.
+pub(super) type RowSource<'a> = dyn Fn(&ShardEntry, &mut RowSink<'_>) -> anyhow::Result<()> + Sync + 'a;
 
-/// Restores these names with their rows as the backup has them; says how many rows that are.
-///
-/// # Errors
-/// As [`bring`].
+/// Restores these workloads with their rows from the backup, and returns the number of rows.
 pub(super) fn restore(
     client: &Client,
-    backup: &Checked,
-    names: &BTreeMap<String, KeptName>,
+    backup: &VerifiedBackup,
+    names: &BTreeMap<String, SavedName>,
     invocation: Option<Invocation>,
 ) -> anyhow::Result<u64> {
     let status = client.read(&STATUS)?.value;
-    backup.fits(status.shard_count)?;
-    let is_from_elsewhere = status.cluster_id != backup.manifest.cluster;
-    let rows_of: &RowsOf<'_> = &|entry, take| {
+    backup.check_shard_count(status.shard_count)?;
+    let is_other_cluster = status.cluster_id != backup.manifest.cluster;
+    let rows_of: &RowSource<'_> = &|entry, sink| {
         backup.directory.rows(entry, |row| {
             let (name, key) = row.split_key()?;
-            // Senders that were never restored name their messages alike in all clusters: those of this one would pass for
-            // messages that have arrived.
-            let misleads = |(sender, origin)| origin == 0 && !names.contains_key(sender);
-            let is_left_out =
-                !names.contains_key(name) || is_from_elsewhere && sender_of_mark(&key).is_some_and(misleads);
-            if is_left_out { Ok(()) } else { take(row) }
+            // Senders that were never restored use the same message IDs in every cluster. With the other
+            // cluster's marks, this cluster's messages would look already delivered.
+            let is_ambiguous = |(sender, origin)| origin == 0 && !names.contains_key(sender);
+            let is_skipped = !names.contains_key(name)
+                || is_other_cluster && sender_of_mark(&key).is_some_and(is_ambiguous);
+            if is_skipped { Ok(()) } else { sink(row) }
         })
     };
     let begin = Begin { invocation, ..begin_request(backup, names) };
-    bring(client, backup, &begin, &expected_contents(backup, rows_of)?, rows_of)
+    restore_rows(client, backup, &begin, &expected_contents(backup, rows_of)?, rows_of)
 }
 
-/// The request that begins the restore of these names.
-pub(super) fn begin_request(backup: &Checked, names: &BTreeMap<String, KeptName>) -> Begin {
-    let only = names.iter().map(|(name, kept)| (name.clone(), Kept(kept.clone()))).collect();
+/// Builds the request that starts the restore of these workloads.
+pub(super) fn begin_request(backup: &VerifiedBackup, names: &BTreeMap<String, SavedName>) -> Begin {
+    let only = names.iter().map(|(name, saved)| (name.clone(), Kept(saved.clone()))).collect();
     Begin { backup: backup.digest, only, undeployed_after: None, invocation: None, operation: None }
 }
 
 /// Computes the contents that each shard must have after the restore.
-pub(super) fn expected_contents(backup: &Checked, rows_of: &RowsOf<'_>) -> anyhow::Result<Vec<Contents>> {
-    each_shard(&backup.manifest.shards, |entry| {
-        let mut wanted = Contents::default();
-        rows_of(entry, &mut |row| wanted.add(&row)).map(|()| wanted)
+pub(super) fn expected_contents(
+    backup: &VerifiedBackup,
+    rows_of: &RowSource<'_>,
+) -> anyhow::Result<Vec<ShardSummary>> {
+    map_shards(&backup.manifest.shards, |entry| {
+        let mut expected = ShardSummary::default();
+        rows_of(entry, &mut |row| expected.add(&row)).map(|()| expected)
     })
 }
 
-/// Restores these names with the rows that `rows_of` gives, and reads them back; says how many there are.
-///
-/// # Errors
-/// They say whether anything was changed.
-pub(super) fn bring(
+/// Restores the workloads in `begin` with the rows from `rows_of`, and verifies them by reading them back.
+/// Returns the number of rows. Errors state whether anything was changed.
+pub(super) fn restore_rows(
     client: &Client,
-    backup: &Checked,
+    backup: &VerifiedBackup,
     begin: &Begin,
-    wanted: &[Contents],
-    rows_of: &RowsOf<'_>,
+    expected: &[ShardSummary],
+    rows_of: &RowSource<'_>,
 ) -> anyhow::Result<u64> {
     let (shards, names) = (&backup.manifest.shards, &begin.only);
     let completed_elsewhere = || {
-        output::say("shardloom: the restore is complete; another run of the command finished it");
-        Ok(wanted.iter().map(|contents| contents.rows).sum())
+        output::print_stderr("shardloom: the restore is complete; another run of the command finished it");
+        Ok(expected.iter().map(|contents| contents.rows).sum())
     };
-    let needed: BTreeSet<_> = names.values().flat_map(|kept| kept.0.components()).collect();
-    let of_use = backup.manifest.of_use();
-    backup.upload(client, &needed, |component| of_use.contains(component))?;
-    let wait = progress::wait("compiling and validating the restored workloads on every node");
-    let begun = client.ask(&BEGIN, "", &(), begin, SLOW);
+    let needed: BTreeSet<_> = names.values().flat_map(|saved| saved.0.components()).collect();
+    let in_use = backup.manifest.optional_components();
+    backup.upload(client, &needed, |component| in_use.contains(component))?;
+    let wait = progress::spinner("compiling and validating the restored workloads on every node");
+    let started = client.request(&BEGIN, "", &(), begin, LONG_TIMEOUT);
     wait.finish_and_clear();
-    if begun.is_err() && has_completed(client, begin) {
+    if started.is_err() && has_completed(client, begin) {
         return completed_elsewhere();
     }
-    if let Err(ClientError::Refused { problem, .. }) = &begun
+    if let Err(ClientError::Rejected { problem, .. }) = &started
         && problem.is(Code::BodyTooLarge)
     {
         bail!(
@@ -97,31 +95,31 @@ pub(super) fn bring(
             problem.detail
         );
     }
-    let restore = begun?.value.restore;
+    let restore = started?.value.restore;
     if begin.invocation.is_some() {
         operation_client::announce(restore);
     }
 
     let bar = progress::count("shards restored", shards.len() as u64);
-    let brought = each_shard(shards.iter().zip(wanted), |(entry, wanted)| {
-        if wanted.rows > 0 {
-            send_rows(client, (restore, entry.shard), |take| rows_of(entry, take))?;
-            let found = Contents::of_some(client, entry.shard, |name| names.contains_key(name))?;
-            ensure!(found == *wanted, "shard {} does not match the backup", entry.shard);
+    let restored = map_shards(shards.iter().zip(expected), |(entry, expected)| {
+        if expected.rows > 0 {
+            send_rows(client, (restore, entry.shard), |sink| rows_of(entry, sink))?;
+            let found = ShardSummary::fetch_filtered(client, entry.shard, |name| names.contains_key(name))?;
+            ensure!(found == *expected, "shard {} does not match the backup", entry.shard);
         }
         bar.inc(1);
-        Ok(wanted.rows)
+        Ok(expected.rows)
     });
     bar.finish_and_clear();
-    let ended = brought.and_then(|rows| end(client, restore).map(|()| rows.into_iter().sum()));
+    let ended = restored.and_then(|rows| end_restore(client, restore).map(|()| rows.into_iter().sum()));
     let Err(error) = ended else { return ended };
     // Repeating a restore that has ended starts a new one, which discards the writes made since.
-    match progress_of(client, restore, names) {
-        Ok(Progress::Completed) => completed_elsewhere(),
-        Ok(Progress::Running) => {
+    match fetch_progress(client, restore, names) {
+        Ok(RestoreProgress::Completed) => completed_elsewhere(),
+        Ok(RestoreProgress::Running) => {
             Err(error.context("the restore is incomplete; run the same command again to resume it"))
         }
-        Ok(Progress::Superseded) => {
+        Ok(RestoreProgress::Superseded) => {
             Err(error.context("the restore was aborted, or its state has since been deleted or replaced"))
         }
         Err(_) => {
@@ -131,7 +129,7 @@ pub(super) fn bring(
     }
 }
 
-/// Whether an identical restore has completed since this command started.
+/// Returns whether an identical restore has completed since this command started.
 fn has_completed(client: &Client, begin: &Begin) -> bool {
     let (Some(invocation), Ok(list)) = (&begin.invocation, operation_client::list(client)) else {
         return false;
@@ -146,22 +144,30 @@ fn has_completed(client: &Client, begin: &Begin) -> bool {
 }
 
 /// The state of a restore after one of its steps has failed.
-enum Progress {
+enum RestoreProgress {
     Running,
     Completed,
     Superseded,
 }
 
-fn progress_of(client: &Client, restore: u64, names: &BTreeMap<String, Kept>) -> anyhow::Result<Progress> {
-    // A restore's first entry creates its namespaces, and giving it up replaces them.
+fn fetch_progress(
+    client: &Client,
+    restore: u64,
+    names: &BTreeMap<String, Kept>,
+) -> anyhow::Result<RestoreProgress> {
+    // A restore's first entry creates its namespaces, and aborting it replaces them.
     let owns_namespaces = || -> anyhow::Result<bool> {
         let deletions = client.read(&DELETIONS)?.value;
         Ok(names.keys().all(|name| deletions.get(name) == Some(&restore)))
     };
-    // Checked before as well: a node that has not applied the first entry shows no restore either.
-    let has_begun = owns_namespaces()?;
+    // Check beforehand too, because a node that has not applied the first entry also shows no restore.
+    let has_started = owns_namespaces()?;
     if client.read(&SHOW)?.value.under_way.is_some_and(|running| running.restore == restore) {
-        return Ok(Progress::Running);
+        return Ok(RestoreProgress::Running);
     }
-    Ok(if has_begun && owns_namespaces()? { Progress::Completed } else { Progress::Superseded })
+    Ok(if has_started && owns_namespaces()? {
+        RestoreProgress::Completed
+    } else {
+        RestoreProgress::Superseded
+    })
 }

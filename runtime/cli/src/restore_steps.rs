@@ -1,4 +1,4 @@
-//! What restores of a whole cluster and of some workloads have in common.
+//! Steps shared by full and partial restores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,50 +8,47 @@ use shardloom_api::components::UploadQuery;
 use shardloom_api::restore::{self, ROWS, Shard, Step, Which};
 use shardloom_api::secrets;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
 use super::backup_dir::BackupDir;
-use super::client::{Client, ClientError, Outgoing, SLOW};
-use super::contents::Contents;
-use super::deploy::send;
-use super::manifest::Manifest;
+use super::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use super::contents::ShardSummary;
+use super::deploy::upload_bytes;
+use super::manifest::BackupManifest;
 use super::progress;
-use super::shard_work::tried;
+use super::shard_work::with_retry;
 
-/// Bytes of rows that are sent at once: below what a node takes as one body.
-const SENT_BYTES: usize = 768 << 10;
+/// Size of the rows in one request, below a node's body limit.
+const BATCH_BYTES: usize = 768 << 10;
 
-/// Paused workloads that are listed by name after a restore, so that a long list does not hide other output.
-const PAUSED_SHOWN_MAX: usize = 10;
+/// Maximum number of paused workloads listed after a restore, so that a long list does not hide other output.
+const PAUSED_LISTED_MAX: usize = 10;
 
-/// Gets rows, one after another.
-pub(super) type Take<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
+/// Receives rows one at a time.
+pub(super) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
 
-/// A backup whose files are whole.
-pub(super) struct Checked {
+/// A backup whose files have been verified.
+pub(super) struct VerifiedBackup {
     pub(super) directory: BackupDir,
-    pub(super) manifest: Manifest,
-    /// The digest of its manifest.
+    pub(super) manifest: BackupManifest,
+    /// Digest of the manifest.
     pub(super) digest: Digest,
-    /// What each shard holds.
-    pub(super) contents: Vec<Contents>,
+    /// Contents of each shard.
+    pub(super) contents: Vec<ShardSummary>,
 }
 
-/// What does not come back by itself.
-pub(super) struct Left {
-    /// Workloads whose timers stand still, and the messages for them.
+/// Manual steps that remain after a restore.
+pub(super) struct RestoreFollowUp {
+    /// Workloads whose timers and incoming messages are paused.
     pub(super) paused: Vec<String>,
-    /// The names of the secrets that workloads have had, and do not have here.
+    /// Secrets that each workload had when it was backed up, but lacks in this cluster.
     pub(super) missing_secrets: BTreeMap<String, Vec<String>>,
 }
 
-impl Checked {
-    /// Opens a backup, and reads all of it.
-    ///
-    /// # Errors
-    /// It is none, or not whole.
-    pub(super) fn open(path: &Path) -> anyhow::Result<Checked> {
+impl VerifiedBackup {
+    /// Opens a backup, and reads and verifies all its files.
+    pub(super) fn open(path: &Path) -> anyhow::Result<VerifiedBackup> {
         let (directory, manifest, digest) = BackupDir::open(path)?;
         let total = manifest.shards.len() + manifest.components.len();
         let bar = progress::count("files checked", total as u64);
@@ -62,27 +59,24 @@ impl Checked {
         let mut contents = Vec::with_capacity(manifest.shards.len());
         for shard in &manifest.shards {
             directory.check(&shard.file)?;
-            let mut of_shard = Contents::default();
-            directory.rows(shard, |row| of_shard.add(&row))?;
-            contents.push(of_shard);
+            let mut shard_contents = ShardSummary::default();
+            directory.rows(shard, |row| shard_contents.add(&row))?;
+            contents.push(shard_contents);
             bar.inc(1);
         }
         bar.finish_and_clear();
-        Ok(Checked { directory, manifest, digest, contents })
+        Ok(VerifiedBackup { directory, manifest, digest, contents })
     }
 
-    /// What is to be known of each name that has rows, or was deployed.
-    pub(super) fn names(&self) -> BTreeMap<String, KeptName> {
-        // The first version did not keep names that were not deployed: of those there are rows alone.
+    /// Returns the metadata of each workload that has rows or was deployed.
+    pub(super) fn names(&self) -> BTreeMap<String, SavedName> {
+        // The first release did not save undeployed workloads, so only their rows exist.
         let with_rows = self.contents.iter().flat_map(|contents| &contents.names);
-        with_rows.map(|name| (name.clone(), KeptName::Rows)).chain(self.manifest.names()).collect()
+        with_rows.map(|name| (name.clone(), SavedName::Rows)).chain(self.manifest.names()).collect()
     }
 
-    /// Refuses a cluster with another number of shards.
-    ///
-    /// # Errors
-    /// It has one.
-    pub(super) fn fits(&self, shard_count: u32) -> anyhow::Result<()> {
+    /// Checks that the cluster has the same number of shards as the backup.
+    pub(super) fn check_shard_count(&self, shard_count: u32) -> anyhow::Result<()> {
         let shards = self.manifest.shard_count;
         anyhow::ensure!(
             shard_count == shards,
@@ -92,50 +86,49 @@ impl Checked {
         Ok(())
     }
 
-    /// Uploads components. One that is not needed, such as the shard function of a name that is not deployed, may be
-    /// refused.
-    ///
-    /// # Errors
-    /// The cluster does not take one that is.
+    /// Uploads the components that are `needed` or `is_useful`. Ignores the rejection of one that is not
+    /// needed, such as the shard function of an undeployed workload.
     pub(super) fn upload(
         &self,
         client: &Client,
         needed: &BTreeSet<Digest>,
-        of_use: impl Fn(&Digest) -> bool,
+        is_useful: impl Fn(&Digest) -> bool,
     ) -> anyhow::Result<()> {
         let components = self.manifest.components.iter();
-        for component in components.filter(|one| needed.contains(&one.sha256) || of_use(&one.sha256)) {
+        for component in components.filter(|file| needed.contains(&file.sha256) || is_useful(&file.sha256)) {
             let mut bytes = Vec::new();
             std::io::Read::read_to_end(&mut self.directory.read(&component.file)?, &mut bytes)?;
-            // Whoever deployed it has decided about its imports.
+            // Its imports were already accepted when it was deployed.
             let query = UploadQuery { allow_missing_imports: true };
-            match send(client, &component.sha256, &bytes, &query) {
-                Err(ClientError::Refused { .. }) if !needed.contains(&component.sha256) => {}
+            match upload_bytes(client, &component.sha256, &bytes, &query) {
+                Err(ClientError::Rejected { .. }) if !needed.contains(&component.sha256) => {}
                 sent => sent.with_context(|| component.file.clone())?,
             }
         }
         Ok(())
     }
 
-    /// What is left to people once these names are restored. Nodes that are too old to tell have neither.
-    pub(super) fn left(&self, client: &Client, names: &BTreeMap<String, KeptName>) -> Left {
+    /// Returns the manual steps that remain after restoring these workloads. Nodes too old to report pauses
+    /// or secrets support neither.
+    pub(super) fn follow_up(&self, client: &Client, names: &BTreeMap<String, SavedName>) -> RestoreFollowUp {
         let deployed =
             client.read(&shardloom_api::workloads::LIST).map(|list| list.value).unwrap_or_default();
         let paused =
             deployed.into_iter().filter(|workload| workload.paused && names.contains_key(&workload.name));
         let mut missing_secrets = self.manifest.secrets.clone();
         missing_secrets.retain(|workload, wanted| {
-            let found = client.read_of(&secrets::LIST, workload).map(|list| list.value).unwrap_or_default();
+            let found =
+                client.read_resource(&secrets::LIST, workload).map(|list| list.value).unwrap_or_default();
             wanted.retain(|name| found.iter().all(|secret| secret.name != *name));
             names.contains_key(workload) && !wanted.is_empty()
         });
-        Left { paused: paused.map(|workload| workload.name).collect(), missing_secrets }
+        RestoreFollowUp { paused: paused.map(|workload| workload.name).collect(), missing_secrets }
     }
 }
 
-impl Left {
-    /// What people are to do, in the order in which to do it: each line begins with a line break.
-    pub(super) fn told(&self) -> String {
+impl RestoreFollowUp {
+    /// Formats the steps in the order in which to take them. Each line starts with a newline.
+    pub(super) fn instructions(&self) -> String {
         let secrets = self.missing_secrets.iter().flat_map(|(workload, names)| {
             names.iter().map(move |name| {
                 format!(
@@ -144,13 +137,13 @@ impl Left {
                 )
             })
         });
-        let paused = self.paused.iter().take(PAUSED_SHOWN_MAX).map(|workload| {
+        let paused = self.paused.iter().take(PAUSED_LISTED_MAX).map(|workload| {
             format!(
                 "\ntimers and message delivery are paused for {workload}; run `shardloom resume {workload}`"
             )
         });
-        let more = (self.paused.len() > PAUSED_SHOWN_MAX).then(|| {
-            let more = self.paused.len() - PAUSED_SHOWN_MAX;
+        let more = (self.paused.len() > PAUSED_LISTED_MAX).then(|| {
+            let more = self.paused.len() - PAUSED_LISTED_MAX;
             format!(
                 "\n{more} more workload(s) are paused; run `shardloom resume --all` to resume every workload"
             )
@@ -159,45 +152,41 @@ impl Left {
     }
 }
 
-/// Writes the rows that `rows` gives into a shard.
-///
-/// # Errors
-/// Some of them may be written.
+/// Writes the rows that `rows` produces to a shard. After an error, some may have been written.
 pub(super) fn send_rows(
     client: &Client,
     (restore, shard): (u64, u32),
-    rows: impl FnOnce(&mut Take<'_>) -> anyhow::Result<()>,
+    rows: impl FnOnce(&mut RowSink<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let (named, step) = (shard.to_string(), Step { restore: Some(restore), ..Step::default() });
     let send = |rows: &mut Vec<_>| {
         let body = encode_rows(&*rows)?;
         rows.clear();
-        tried(&format!("shard {shard}"), || {
-            let outgoing = Outgoing::of(&ROWS, &named, &step).body(&body).deadline(SLOW);
-            Ok(client.answer::<Shard>(outgoing.header("content-type", ROWS.takes.media_type()))?)
+        with_retry(&format!("shard {shard}"), || {
+            let request =
+                OutgoingRequest::for_endpoint(&ROWS, &named, &step).body(&body).deadline(LONG_TIMEOUT);
+            Ok(client
+                .send_json::<Shard>(request.header("content-type", ROWS.request_content.media_type()))?)
         })
     };
-    let (mut waiting, mut bytes) = (Vec::new(), 0);
+    let (mut batch, mut bytes) = (Vec::new(), 0);
     rows(&mut |row| {
         bytes += row.key.len() + row.value.len();
-        waiting.push(row);
-        if bytes >= SENT_BYTES {
+        batch.push(row);
+        if bytes >= BATCH_BYTES {
             bytes = 0;
-            send(&mut waiting)?;
+            send(&mut batch)?;
         }
         Ok(())
     })?;
-    if !waiting.is_empty() {
-        send(&mut waiting)?;
+    if !batch.is_empty() {
+        send(&mut batch)?;
     }
     Ok(())
 }
 
-/// Has what is restored run.
-///
-/// # Errors
-/// The restore was given up, or no node answers.
-pub(super) fn end(client: &Client, restore: u64) -> anyhow::Result<()> {
-    let end = || Ok(client.ask(&restore::END, "", &Which { restore }, &(), SLOW)?);
-    tried("finishing the restore", end).map(drop)
+/// Ends the restore, which starts the restored workloads. Fails if the restore was aborted.
+pub(super) fn end_restore(client: &Client, restore: u64) -> anyhow::Result<()> {
+    let end = || Ok(client.request(&restore::END, "", &Which { restore }, &(), LONG_TIMEOUT)?);
+    with_retry("finishing the restore", end).map(drop)
 }

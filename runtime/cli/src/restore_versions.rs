@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use shardloom_protocol::kept::{KeptName, KeptVersion, KeptWorkload};
+use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
 
 /// The JSON size of the versions in one request. A node accepts 2 MiB, and the request has other fields.
 const VERSIONS_BYTES_MAX: usize = (2 << 20) - (128 << 10);
@@ -14,13 +14,13 @@ const VERSIONS_BYTES_MAX: usize = (2 << 20) - (128 << 10);
 ///
 /// The workload with the largest history loses its oldest version first. Running versions always stay.
 pub(super) fn trim<'a>(
-    names: impl IntoIterator<Item = (&'a String, &'a mut KeptName)>,
+    names: impl IntoIterator<Item = (&'a String, &'a mut SavedName)>,
 ) -> BTreeMap<String, Vec<u64>> {
     let mut total = 0;
     let mut histories = Vec::new();
-    for (name, kept) in names {
-        total += json_bytes(kept);
-        if let KeptName::Deployed(workload) = kept {
+    for (name, saved) in names {
+        total += json_bytes(saved);
+        if let SavedName::Deployed(workload) = saved {
             histories.push((name, old_versions(workload), workload));
         }
     }
@@ -29,17 +29,17 @@ pub(super) fn trim<'a>(
         let largest = histories.iter_mut().max_by_key(|(_, old, _)| old.values().sum::<usize>());
         let Some((name, old, workload)) = largest else { break };
         let Some((version, bytes)) = old.pop_first() else { break };
-        workload.versions.retain(|kept| kept.version != version);
+        workload.versions.retain(|saved| saved.version != version);
         removed.entry((*name).clone()).or_default().push(version);
         total -= bytes;
     }
     removed
 }
 
-/// The size of each version that is neither current nor the canary.
-fn old_versions(workload: &KeptWorkload) -> BTreeMap<u64, usize> {
-    let is_old = |kept: &&KeptVersion| workload.running().all(|running| running.version != kept.version);
-    workload.versions.iter().filter(is_old).map(|kept| (kept.version, json_bytes(kept))).collect()
+/// Returns the size of each version that is neither current nor the canary.
+fn old_versions(workload: &SavedWorkload) -> BTreeMap<u64, usize> {
+    let is_old = |saved: &&SavedVersion| workload.running().all(|running| running.version != saved.version);
+    workload.versions.iter().filter(is_old).map(|saved| (saved.version, json_bytes(saved))).collect()
 }
 
 fn json_bytes(value: &impl serde::Serialize) -> usize {

@@ -1,12 +1,12 @@
-//! `shardloom rollback`: back to an earlier version, at once.
+//! `shardloom rollback`: switches back to an earlier version immediately.
 
 use clap::Args;
 use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, SHOW, VersionChange, WorkloadDetails};
-use shardloom_protocol::admission::Callers;
+use shardloom_protocol::admission::AuthMode;
 
-use super::client::{QUICK, SLOW};
+use super::client::{LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::global::Global;
-use super::question::{self, Reader};
+use super::prompt::{self, PromptMode};
 use super::{differences, output};
 
 /// Cancel a canary or return to an earlier version.
@@ -32,14 +32,14 @@ pub struct Rollback {
 impl Rollback {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        if Reader::of(self.yes) == Reader::Person {
-            let found = client.ask(&SHOW, &self.name, &(), &(), QUICK)?.value;
-            if let Some(meaning) = opens(&found, self.to) {
-                question::go_on(&meaning)?;
+        if PromptMode::detect(self.yes) == PromptMode::Interactive {
+            let found = client.request(&SHOW, &self.name, &(), &(), SHORT_TIMEOUT)?.value;
+            if let Some(warning) = access_warning(&found, self.to) {
+                prompt::confirm(&warning)?;
             }
         }
         let query = RollBackQuery { to: self.to };
-        let changed = client.ask(&ROLL_BACK, &self.name, &query, &(), SLOW)?;
+        let changed = client.request(&ROLL_BACK, &self.name, &query, &(), LONG_TIMEOUT)?;
         let VersionChange { name, version, before, canary, .. } = &changed.value;
         global.output().print(&changed.json, || match canary {
             Some(canary) => {
@@ -47,23 +47,23 @@ impl Rollback {
             }
             None => format!("rolled back {name} to version {version} (was {before})"),
         })?;
-        if let Some(words) = differences::by_rollback(&changed.value) {
-            output::say(words);
+        if let Some(message) = differences::format_rollback(&changed.value) {
+            output::print_stderr(message);
         }
         Ok(())
     }
 }
 
-/// What it means to go back, where more people may call that version than the one that is current, or more of it.
-fn opens(found: &WorkloadDetails, to: Option<u64>) -> Option<String> {
-    let of = |number: u64| found.versions.iter().find(|version| version.version == number);
-    let current = of(found.workload.version)?;
-    let target = of(to.or(current.before)?)?;
+/// Returns a warning if the rollback target has weaker access restrictions than the current version.
+fn access_warning(found: &WorkloadDetails, to: Option<u64>) -> Option<String> {
+    let find_version = |number: u64| found.versions.iter().find(|version| version.version == number);
+    let current = find_version(found.workload.version)?;
+    let target = find_version(to.or(current.before)?)?;
     if found.workload.canary.is_some() {
         return None;
     }
     let (name, to, from) = (&found.workload.name, target.version, current.version);
-    let is_open = |callers: &Callers| *callers == Callers::Open;
+    let is_open = |callers: &AuthMode| *callers == AuthMode::Open;
     if is_open(&target.spec.callers) && !is_open(&current.spec.callers) {
         return Some(format!(
             "Anyone can call version {to} of {name}, whereas version {from} requires a token."
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_goes_back_hears_what_is_open_then() {
+    fn warns_about_weaker_access() {
         let version = |version, callers: &str, host_only: &[&str]| Version {
             version,
             before: Some(version - 1),
@@ -108,9 +108,9 @@ mod tests {
             ],
             ..WorkloadDetails::default()
         };
-        let said = |to| opens(&found, to).unwrap_or_default();
-        assert!(said(Some(1)).contains("Anyone can call version 1"));
-        assert_eq!(said(Some(2)), "");
-        assert!(said(None).contains("Clients can call release in version 3"));
+        let warning = |to| access_warning(&found, to).unwrap_or_default();
+        assert!(warning(Some(1)).contains("Anyone can call version 1"));
+        assert_eq!(warning(Some(2)), "");
+        assert!(warning(None).contains("Clients can call release in version 3"));
     }
 }

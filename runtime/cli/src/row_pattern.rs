@@ -1,19 +1,20 @@
-//! Where the key of an object stands in the name of a row, or of a bucket: `cart/{key}`, `{key}\0*`.
+//! Patterns that locate an object's key in a row or bucket name, such as `cart/{key}` or `{key}\0*`.
 
 use std::str::FromStr;
 
-/// What stands for the key.
+/// Placeholder for the key.
 const KEY: &str = "{key}";
 
-/// Text with `{key}` in it once. A `*` at its beginning or its end stands for any text, and `\0` for a zero byte.
+/// A pattern with exactly one `{key}`. A leading or trailing `*` matches any text, and `\0` matches a zero
+/// byte.
 #[derive(Clone, Debug)]
 pub(super) struct RowPattern {
-    /// The pattern as it was typed.
+    /// The pattern as the user typed it.
     pub(super) source: String,
-    has_any_beginning: bool,
-    before: String,
-    behind: String,
-    has_any_end: bool,
+    has_leading_wildcard: bool,
+    prefix: String,
+    suffix: String,
+    has_trailing_wildcard: bool,
 }
 
 impl FromStr for RowPattern {
@@ -21,19 +22,19 @@ impl FromStr for RowPattern {
 
     fn from_str(source: &str) -> Result<RowPattern, String> {
         let text = source.replace("\\0", "\0").replace("\\x00", "\0");
-        let (before, behind) =
+        let (prefix, suffix) =
             text.split_once(KEY).ok_or("the pattern must contain {key}, which matches the object's key")?;
         let pattern = RowPattern {
             source: source.to_owned(),
-            has_any_beginning: before.starts_with('*'),
-            before: before.strip_prefix('*').unwrap_or(before).to_owned(),
-            behind: behind.strip_suffix('*').unwrap_or(behind).to_owned(),
-            has_any_end: behind.ends_with('*'),
+            has_leading_wildcard: prefix.starts_with('*'),
+            prefix: prefix.strip_prefix('*').unwrap_or(prefix).to_owned(),
+            suffix: suffix.strip_suffix('*').unwrap_or(suffix).to_owned(),
+            has_trailing_wildcard: suffix.ends_with('*'),
         };
-        if before == "*" || behind == "*" || behind.contains(KEY) {
+        if prefix == "*" || suffix == "*" || suffix.contains(KEY) {
             return Err("{key} must appear exactly once, and not directly next to a *".into());
         }
-        if pattern.before.contains('*') || pattern.behind.contains('*') {
+        if pattern.prefix.contains('*') || pattern.suffix.contains('*') {
             return Err("* is allowed only at the start or end of the pattern".into());
         }
         Ok(pattern)
@@ -41,16 +42,17 @@ impl FromStr for RowPattern {
 }
 
 impl RowPattern {
-    /// All keys that a name can be read to have: what stands beside a key may be in it as well.
+    /// Returns every key that `name` can match. There may be several, because a key can contain the pattern's
+    /// delimiters.
     pub(super) fn keys<'a>(&self, name: &'a [u8]) -> Vec<&'a str> {
-        let (before, behind) = (self.before.as_bytes(), self.behind.as_bytes());
-        let starts = (0..=name.len()).filter(|start| match self.has_any_beginning {
-            true => name[..*start].ends_with(before),
-            false => name[..*start] == *before,
+        let (prefix, suffix) = (self.prefix.as_bytes(), self.suffix.as_bytes());
+        let starts = (0..=name.len()).filter(|start| match self.has_leading_wildcard {
+            true => name[..*start].ends_with(prefix),
+            false => name[..*start] == *prefix,
         });
-        let is_end = |end: &usize| match self.has_any_end {
-            true => name[*end..].starts_with(behind),
-            false => name[*end..] == *behind,
+        let is_end = |end: &usize| match self.has_trailing_wildcard {
+            true => name[*end..].starts_with(suffix),
+            false => name[*end..] == *suffix,
         };
         let keys =
             starts.flat_map(|start| (start..=name.len()).filter(is_end).map(move |end| &name[start..end]));
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_gives_every_key_that_fits() {
+    fn returns_all_matching_keys() {
         for (pattern, name, keys) in [
             ("{key}", "ada", &["ada"][..]),
             ("{key}", "ada\0tea", &[]),
@@ -79,8 +81,8 @@ mod tests {
                 "{pattern} {name:?}"
             );
         }
-        for unclear in ["ada", "{key}*", "*{key}", "{key}/{key}", "a*b/{key}"] {
-            assert!(unclear.parse::<RowPattern>().is_err(), "{unclear}");
+        for invalid in ["ada", "{key}*", "*{key}", "{key}/{key}", "a*b/{key}"] {
+            assert!(invalid.parse::<RowPattern>().is_err(), "{invalid}");
         }
     }
 }

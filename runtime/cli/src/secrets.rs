@@ -1,4 +1,4 @@
-//! `shardloom secrets`: settings of a workload whose values nobody is shown.
+//! `shardloom secrets`: manages workload settings whose values are never displayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Read};
@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use shardloom_api::secrets::{CHANGE, Change, LIST, Secret};
-use shardloom_api::text::saved;
+use shardloom_api::text::decode;
 
-use super::client::SLOW;
+use super::client::LONG_TIMEOUT;
 use super::global::Global;
 use super::table::{Align, Table};
-use super::waiting::Wait;
+use super::waiting::WaitReporter;
 
-/// The longest value that is read: a cluster takes less.
+/// Maximum size of a value to read. The cluster's own limit is lower.
 const VALUE_BYTES_MAX: u64 = 1 << 20;
 
 /// Manage a workload's secrets.
@@ -29,11 +29,11 @@ const VALUE_BYTES_MAX: u64 = 1 << 20;
   shardloom secrets remove shop api-key")]
 pub struct Secrets {
     #[command(subcommand)]
-    action: Action,
+    action: SecretsAction,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum SecretsAction {
     /// Create or update a secret.
     ///
     /// The value is read from a prompt, standard input or `--file`. One trailing newline is removed.
@@ -72,23 +72,23 @@ impl Secrets {
         let client = global.client()?;
         let output = global.output();
         match self.action {
-            Action::Set { workload, name, file } => {
-                let value = value(file.as_deref(), &name)?;
+            SecretsAction::Set { workload, name, file } => {
+                let value = read_value(file.as_deref(), &name)?;
                 let set = BTreeMap::from([(name.clone(), value)]);
                 let change = Change { set, remove: BTreeSet::new() };
-                let changed = client.ask(&CHANGE, &workload, &(), &change, SLOW)?;
+                let changed = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
                 output.print(&changed.json, || format!("set secret {name} for {workload}\n"))
             }
-            Action::List { workload } => {
-                let secrets = client.read_of(&LIST, &workload)?;
+            SecretsAction::List { workload } => {
+                let secrets = client.read_resource(&LIST, &workload)?;
                 output.print(&secrets.json, || match secrets.value.is_empty() {
                     true => format!("{workload} has no secrets\n"),
                     false => table(secrets.value),
                 })
             }
-            Action::Remove { workload, names } => {
+            SecretsAction::Remove { workload, names } => {
                 let change = Change { set: BTreeMap::new(), remove: names.iter().cloned().collect() };
-                let changed = client.ask(&CHANGE, &workload, &(), &change, SLOW)?;
+                let changed = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
                 output.print(&changed.json, || {
                     format!("removed secret(s) {} from {workload}\n", names.join(", "))
                 })
@@ -97,26 +97,26 @@ impl Secrets {
     }
 }
 
-/// The value: from the file, from whoever sits at the terminal, or from standard input.
-fn value(file: Option<&Path>, name: &str) -> anyhow::Result<String> {
+/// Reads the value from the file, a terminal prompt, or standard input.
+fn read_value(file: Option<&Path>, name: &str) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     match file {
         Some(path) => {
-            let shown = || path.display().to_string();
-            let file = std::fs::File::open(path).with_context(shown)?;
-            file.take(VALUE_BYTES_MAX).read_to_end(&mut bytes).with_context(shown)?;
+            let display_path = || path.display().to_string();
+            let file = std::fs::File::open(path).with_context(display_path)?;
+            file.take(VALUE_BYTES_MAX).read_to_end(&mut bytes).with_context(display_path)?;
         }
         None if io::stdin().is_terminal() => {
             bytes = rpassword::prompt_password(format!("Value for {name} (input is hidden): "))?.into_bytes();
         }
         None => {
-            let _wait = Wait::of("reading the value from standard input");
+            let _wait = WaitReporter::new("reading the value from standard input");
             io::stdin().lock().take(VALUE_BYTES_MAX).read_to_end(&mut bytes)?;
         }
     }
-    let text = saved(&bytes)
+    let text = decode(&bytes)
         .context("the value is not valid text; encode it as base64 and decode it in the handler")?;
-    let value = without_end(&text);
+    let value = strip_newline(&text);
     ensure!(
         !value.is_empty(),
         "the value is empty; enter it at the prompt, pass --file, or pipe it to standard input"
@@ -124,8 +124,8 @@ fn value(file: Option<&Path>, name: &str) -> anyhow::Result<String> {
     Ok(value.to_owned())
 }
 
-/// What editors and `echo` add at the end is not meant.
-fn without_end(text: &str) -> &str {
+/// Strips the trailing newline that editors and `echo` add.
+fn strip_newline(text: &str) -> &str {
     let line = text.strip_suffix('\n').unwrap_or(text);
     line.strip_suffix('\r').unwrap_or(line)
 }
@@ -133,7 +133,7 @@ fn without_end(text: &str) -> &str {
 fn table(secrets: Vec<Secret>) -> String {
     let mut table = Table::new(&[("NAME", Align::Left), ("UPDATED", Align::Left)]);
     for Secret { name, since } in secrets {
-        table.row([name, since.shown()]);
+        table.row([name, since.display()]);
     }
     table.to_string()
 }
@@ -143,9 +143,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_break_at_the_end_is_not_meant() {
+    fn strips_one_trailing_newline() {
         for (text, value) in [("a", "a"), ("a\n", "a"), ("a\r\n", "a"), ("a\n\n", "a\n"), (" a ", " a ")] {
-            assert_eq!(without_end(text), value, "{text:?}");
+            assert_eq!(strip_newline(text), value, "{text:?}");
         }
     }
 }

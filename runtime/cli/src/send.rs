@@ -1,4 +1,4 @@
-//! `shardloom send`: a call that is carried out once, and that nobody has to wait for.
+//! `shardloom send`: sends a message, which is an asynchronous call that takes effect exactly once.
 
 use std::mem;
 use std::path::PathBuf;
@@ -8,24 +8,24 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 use shardloom_api::Code;
-use shardloom_api::endpoint::segment;
+use shardloom_api::endpoint::encode_segment;
 use shardloom_api::messages::SEND;
 use ureq::http::Method;
 
-use super::call::body_of;
-use super::client::{ClientError, Outgoing, Reply, SLOW};
+use super::call::read_body_arg;
+use super::client::{ClientError, LONG_TIMEOUT, OutgoingRequest, RawResponse};
 use super::global::Global;
 use super::output;
 
-/// How long a node is asked to wait for a message each time: less than any proxy between allows.
+/// Duration of each long poll, shorter than any proxy's timeout.
 const WAIT_MS: u64 = 10_000;
 /// The first poll is shorter, so that the reason for a delay is reported early.
 const FIRST_WAIT_MS: u64 = 500;
-/// The status while the message waits.
-const WAITS: u16 = 202;
-/// How long failed polls are retried: longer than a failover or a node's restart.
+/// HTTP status while the message is pending.
+const STATUS_PENDING: u16 = 202;
+/// How long failed polls are retried. This is longer than a failover or a node restart.
 const RETRY_FOR: Duration = Duration::from_secs(15);
-/// The pause after a failed poll.
+/// Delay after a failed poll.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Send a message to a key.
@@ -36,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 #[command(after_help = "Examples:
   shardloom send billing ada --method charge --body 30
   shardloom send billing ada --method charge --body 30 --wait")]
-pub struct Send {
+pub struct SendMessage {
     /// Workload name.
     workload: String,
     /// Key that receives the message.
@@ -56,33 +56,38 @@ pub struct Send {
     wait: bool,
 }
 
-impl Send {
+impl SendMessage {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let client = global.client_of_caller(self.token_file.as_deref())?;
+        let client = global.caller_client(self.token_file.as_deref())?;
         let output = global.output();
-        let path = SEND.path.replace("{workload}", &segment(&self.workload));
-        let path = path.replace("{key}", &segment(&self.key));
-        let path =
-            if self.method.is_empty() { path } else { format!("{path}?method={}", segment(&self.method)) };
-        let body = body_of(&self.body)?;
-        let sent =
-            client.send(Outgoing::new(Method::POST, path).body(&body).deadline(SLOW).token_if_asked())?;
+        let path = SEND.path.replace("{workload}", &encode_segment(&self.workload));
+        let path = path.replace("{key}", &encode_segment(&self.key));
+        let path = if self.method.is_empty() {
+            path
+        } else {
+            format!("{path}?method={}", encode_segment(&self.method))
+        };
+        let body = read_body_arg(&self.body)?;
+        let sent = client.send(
+            OutgoingRequest::new(Method::POST, path).body(&body).deadline(LONG_TIMEOUT).token_on_challenge(),
+        )?;
         let location = sent.header("location").to_owned();
         if !self.wait {
             let sent: Value = serde_json::from_slice(&sent.body)?;
             return output.print(&sent, || format!("sent; its reply will be at {location}\n"));
         }
         let mut wait_ms = FIRST_WAIT_MS;
-        let Reply { status, body, .. } = await_reply(&location, RETRY_FOR, || {
+        let RawResponse { status, body, .. } = await_reply(&location, RETRY_FOR, || {
             let path = format!("{location}?wait_ms={}", mem::replace(&mut wait_ms, WAIT_MS));
-            let asked = Outgoing::new(Method::GET, path).deadline(SLOW + Duration::from_millis(WAIT_MS));
-            client.send(asked.token_if_asked())
+            let request = OutgoingRequest::new(Method::GET, path)
+                .deadline(LONG_TIMEOUT + Duration::from_millis(WAIT_MS));
+            client.send(request.token_on_challenge())
         })?;
         if output.is_json() {
             let body = String::from_utf8_lossy(&body);
             return output.print(&json!({ "status": status, "body": body }), String::new);
         }
-        output.answer(&body)
+        output.print_reply(&body)
     }
 }
 
@@ -91,14 +96,14 @@ impl Send {
 fn await_reply(
     location: &str,
     retry_for: Duration,
-    mut poll: impl FnMut() -> Result<Reply, ClientError>,
-) -> Result<Reply, ClientError> {
+    mut poll: impl FnMut() -> Result<RawResponse, ClientError>,
+) -> Result<RawResponse, ClientError> {
     let (mut failing_since, mut last_reason) = (None, Vec::new());
     loop {
         let error = match poll() {
-            Ok(reply) if reply.status == WAITS => {
+            Ok(reply) if reply.status == STATUS_PENDING => {
                 if !reply.body.is_empty() && reply.body != last_reason {
-                    output::say(format!(
+                    output::print_stderr(format!(
                         "shardloom: waiting: {}",
                         String::from_utf8_lossy(&reply.body).trim()
                     ));
@@ -111,8 +116,10 @@ fn await_reply(
         };
         let is_transient = match &error {
             // The message's own outcome: the handler rejected it, or it is a dead letter.
-            ClientError::Refused { problem, .. } if problem.code == Code::Failed.name() => return Err(error),
-            ClientError::Refused { problem, .. } => problem.retryable,
+            ClientError::Rejected { problem, .. } if problem.code == Code::Failed.name() => {
+                return Err(error);
+            }
+            ClientError::Rejected { problem, .. } => problem.retryable,
             ClientError::Unreachable { .. } => true,
             _ => false,
         };
@@ -129,30 +136,30 @@ fn await_reply(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client_error::{as_json, refusal};
+    use crate::client_error::{as_json, parse_error_response};
 
     const LOCATION: &str = "/v1/sent/w/k/1";
 
-    fn problem(status: u16, code: &str, executed: &str) -> Result<Reply, ClientError> {
+    fn problem(status: u16, code: &str, executed: &str) -> Result<RawResponse, ClientError> {
         let body = json!({
             "status": status, "code": code, "title": "", "detail": "", "executed": executed,
             "retryable": status == 503, "epoch": 0,
         });
-        Err(refusal("node", status, body.to_string().as_bytes()))
+        Err(parse_error_response("node", status, body.to_string().as_bytes()))
     }
 
-    fn reply(status: u16) -> Result<Reply, ClientError> {
-        Ok(Reply { server: String::new(), status, headers: Default::default(), body: Vec::new() })
+    fn reply(status: u16) -> Result<RawResponse, ClientError> {
+        Ok(RawResponse { server: String::new(), status, headers: Default::default(), body: Vec::new() })
     }
 
-    fn error_of(poll: Result<Reply, ClientError>) -> Value {
+    fn error_of(poll: Result<RawResponse, ClientError>) -> Value {
         let mut poll = Some(poll);
         as_json(&await_reply(LOCATION, Duration::ZERO, || poll.take().unwrap()).unwrap_err().into())
     }
 
     #[test]
     fn transient_poll_errors_are_retried() {
-        let mut polls = [reply(WAITS), problem(503, "resharding", "no"), reply(200)].into_iter();
+        let mut polls = [reply(STATUS_PENDING), problem(503, "resharding", "no"), reply(200)].into_iter();
         let reply = await_reply(LOCATION, Duration::MAX, || polls.next().unwrap());
         assert_eq!(reply.unwrap().status, 200);
     }

@@ -1,4 +1,4 @@
-//! `shardloom settings`: what is set for the whole cluster, and set it.
+//! `shardloom settings`: shows and changes cluster-wide settings.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use shardloom_api::settings::{self, Setting, Value};
 
-use super::client::QUICK;
+use super::client::SHORT_TIMEOUT;
 use super::global::Global;
-use super::question::{self, Reader};
+use super::prompt::{self, PromptMode};
 use super::table::{Align, Table};
 
-/// How many nodes hold each shard.
+/// The setting for the number of replicas per shard.
 const REPLICAS: &str = "replicas";
 
 /// Show or change cluster-wide settings.
@@ -23,11 +23,11 @@ const REPLICAS: &str = "replicas";
   shardloom settings set replicas=5 move_rate=64MiB/s")]
 pub struct Settings {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<SettingsAction>,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum SettingsAction {
     /// Change one or more settings atomically.
     #[command(after_help = "Example:
   shardloom settings set replicas=5 moves_in_flight=4 move_rate=32MiB/s replica_grace=10m")]
@@ -46,29 +46,30 @@ impl Settings {
         let client = global.client()?;
         let settings = match self.action {
             None => client.read(&settings::SHOW)?,
-            Some(Action::Set { values, yes }) => {
-                let named = named(&values)?;
-                if let (Some(Value::Text(wanted)), Reader::Person) = (named.get(REPLICAS), Reader::of(yes))
-                    && let Some(loss) = copies_lost(&client.read(&settings::SHOW)?.value, wanted)
+            Some(SettingsAction::Set { values, yes }) => {
+                let named = parse_assignments(&values)?;
+                if let (Some(Value::Text(wanted)), PromptMode::Interactive) =
+                    (named.get(REPLICAS), PromptMode::detect(yes))
+                    && let Some(loss) = replica_loss_warning(&client.read(&settings::SHOW)?.value, wanted)
                 {
-                    question::go_on(&loss)?;
+                    prompt::confirm(&loss)?;
                 }
-                client.ask(&settings::SET, "", &(), &named, QUICK)?
+                client.request(&settings::SET, "", &(), &named, SHORT_TIMEOUT)?
             }
         };
         global.output().print(&settings.json, || table(settings.value))
     }
 }
 
-/// What it means to want so many replicas, if there are more now.
-fn copies_lost(settings: &[Setting], wanted: &str) -> Option<String> {
+/// Returns a warning if `wanted` is lower than the current number of replicas.
+fn replica_loss_warning(settings: &[Setting], wanted: &str) -> Option<String> {
     let now: u32 = settings.iter().find(|setting| setting.name == REPLICAS)?.text.trim().parse().ok()?;
     let wanted: u32 = wanted.trim().parse().ok()?;
     let lost = now.checked_sub(wanted).filter(|lost| *lost > 0)?;
     Some(format!("This deletes {lost} of {now} replicas of every shard, leaving {wanted}."))
 }
 
-fn named(values: &[String]) -> anyhow::Result<BTreeMap<String, Value>> {
+fn parse_assignments(values: &[String]) -> anyhow::Result<BTreeMap<String, Value>> {
     let mut named = BTreeMap::new();
     for given in values {
         let (name, value) = given
@@ -101,17 +102,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_wants_fewer_replicas_is_told_what_goes() {
+    fn warns_when_reducing_replicas() {
         let text = |text: &str| text.to_owned();
         let now = Setting { name: text(REPLICAS), text: text("3"), ..Setting::default() };
-        let lost = |wanted| copies_lost(std::slice::from_ref(&now), wanted);
+        let lost = |wanted| replica_loss_warning(std::slice::from_ref(&now), wanted);
         assert!(lost("1").unwrap().contains("2 of 3 replicas"));
         assert_eq!((lost("3"), lost("5"), lost("many")), (None, None, None));
     }
 
     #[test]
-    fn values_are_named_once_each() {
-        let given = |list: &[&str]| named(&list.iter().map(ToString::to_string).collect::<Vec<_>>());
+    fn rejects_malformed_and_duplicate_settings() {
+        let given =
+            |list: &[&str]| parse_assignments(&list.iter().map(ToString::to_string).collect::<Vec<_>>());
         let set = given(&["replicas=5", "move_rate=32MiB/s"]).unwrap();
         assert!(matches!(&set["move_rate"], Value::Text(text) if text == "32MiB/s"));
         assert!(given(&["replicas"]).unwrap_err().to_string().contains("NAME=VALUE"));

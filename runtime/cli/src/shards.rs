@@ -1,14 +1,14 @@
-//! `shardloom shards`: who owns what.
+//! `shardloom shards`: lists shards and their owners.
 
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use shardloom_api::nodes::NODES;
 use shardloom_api::shards::{SHARDS, Shard, ShardQuery, ShardState};
 
-use super::client::{Answer, Client, QUICK};
+use super::client::{ApiResponse, Client, SHORT_TIMEOUT};
 use super::global::Global;
+use super::node_selector;
 use super::table::{Align, Table};
-use super::which_node;
 
 /// List shards with their owner, replicas, epoch and state.
 #[derive(Args)]
@@ -20,7 +20,7 @@ use super::which_node;
 pub struct Shards {
     /// List only shards in this state.
     #[arg(long, value_enum)]
-    state: Option<State>,
+    state: Option<ShardStateFilter>,
     /// List only shards that this node owns or replicates. Accepts a name, address or ID.
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
@@ -32,7 +32,7 @@ pub struct Shards {
 
 /// The availability of a shard.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum State {
+enum ShardStateFilter {
     /// The owner is serving the shard.
     Served,
     /// The shard is moving to a new owner.
@@ -41,13 +41,13 @@ enum State {
     Unavailable,
 }
 
-impl State {
-    /// The same in replies.
-    fn in_replies(self) -> ShardState {
+impl ShardStateFilter {
+    /// Converts to the API's type.
+    fn to_api(self) -> ShardState {
         match self {
-            State::Served => ShardState::Served,
-            State::Resharding => ShardState::Resharding,
-            State::Unavailable => ShardState::Unavailable,
+            ShardStateFilter::Served => ShardState::Served,
+            ShardStateFilter::Resharding => ShardState::Resharding,
+            ShardStateFilter::Unavailable => ShardState::Unavailable,
         }
     }
 }
@@ -57,17 +57,18 @@ impl Shards {
         let client = global.client()?;
         let busiest = self.busiest.map(|count| count as usize);
         let query = ShardQuery { busiest };
-        let Answer { mut json, value: shards } = client.ask(&SHARDS, "", &query, &(), QUICK)?;
+        let ApiResponse { mut json, value: shards } =
+            client.request(&SHARDS, "", &query, &(), SHORT_TIMEOUT)?;
         if busiest.is_some() {
-            return global.output().print(&json, || busy(shards));
+            return global.output().print(&json, || load_table(shards));
         }
-        let node = self.node.as_deref().map(|node| which_node::meant(&client, node)).transpose()?;
+        let node = self.node.as_deref().map(|node| node_selector::resolve(&client, node)).transpose()?;
         if let Some(id) = &node {
             check_node(&client, id, &shards)?;
         }
         let is_wanted = |shard: &Shard| {
-            self.state.is_none_or(|state| shard.state == state.in_replies())
-                && node.as_ref().is_none_or(|id| is_of(shard, id))
+            self.state.is_none_or(|state| shard.state == state.to_api())
+                && node.as_ref().is_none_or(|id| is_on_node(shard, id))
         };
         let mut wanted = shards.iter().map(is_wanted);
         if let Some(rows) = json.as_array_mut() {
@@ -99,14 +100,14 @@ fn table<'a>(shards: impl Iterator<Item = &'a Shard>) -> String {
     table.to_string()
 }
 
-/// Whether a node owns the shard or holds a replica of it.
-fn is_of(shard: &Shard, node: &str) -> bool {
+/// Returns whether a node owns the shard or holds a replica of it.
+fn is_on_node(shard: &Shard, node: &str) -> bool {
     shard.owner.as_deref() == Some(node) || shard.replicas.iter().any(|replica| replica == node)
 }
 
-/// Looks whether there is such a node: a member, or one that was removed and has shards still.
+/// Checks that the node is a member, or a removed node that still has shards.
 fn check_node(client: &Client, id: &str, shards: &[Shard]) -> anyhow::Result<()> {
-    if shards.iter().any(|shard| is_of(shard, id)) {
+    if shards.iter().any(|shard| is_on_node(shard, id)) {
         return Ok(());
     }
     ensure!(
@@ -116,8 +117,8 @@ fn check_node(client: &Client, id: &str, shards: &[Shard]) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Shards with their loads, the busiest first.
-fn busy(shards: Vec<Shard>) -> String {
+/// Formats shards with their loads, busiest first.
+fn load_table(shards: Vec<Shard>) -> String {
     let mut table = Table::new(&[
         ("SHARD", Align::Right),
         ("OWNER", Align::Left),
@@ -128,17 +129,17 @@ fn busy(shards: Vec<Shard>) -> String {
         ("STATE BYTES", Align::Right),
     ]);
     for shard in shards {
-        // Where its owner did not tell, there is nothing to show.
+        // Leave the load blank if the owner did not report it.
         let load = shard.load.filter(|load| load.load_told);
-        let told = |shown: Option<String>| shown.unwrap_or_default();
+        let cell = |value: Option<String>| value.unwrap_or_default();
         table.row([
             shard.shard.to_string(),
             shard.owner.unwrap_or_default(),
             shard.weight.to_string(),
-            told(load.as_ref().map(|load| format!("{:.1}", load.busy_ms_per_second))),
-            told(load.as_ref().map(|load| format!("{:.1}", load.calls_per_second))),
-            told(load.as_ref().map(|load| load.queue_depth.to_string())),
-            told(load.as_ref().map(|load| load.state_bytes.to_string())),
+            cell(load.as_ref().map(|load| format!("{:.1}", load.busy_ms_per_second))),
+            cell(load.as_ref().map(|load| format!("{:.1}", load.calls_per_second))),
+            cell(load.as_ref().map(|load| load.queue_depth.to_string())),
+            cell(load.as_ref().map(|load| load.state_bytes.to_string())),
         ]);
     }
     table.to_string()

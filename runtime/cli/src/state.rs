@@ -1,14 +1,14 @@
-//! `shardloom state`: what one key of a workload keeps.
+//! `shardloom state`: shows or edits the state of one object.
 
 use clap::{ArgGroup, Args};
-use shardloom_api::objects::{MEND, Mend, ROWS, RowChange, RowsQuery};
+use shardloom_api::objects::{EDIT_ROWS, Mend, ROWS, RowChange, RowsQuery};
 
-use super::client::SLOW;
+use super::client::LONG_TIMEOUT;
 use super::global::Global;
 use super::table::{Align, Table};
 
-/// Values are cut to so many characters in the table.
-const SHOWN_MAX: usize = 80;
+/// Values in the table are truncated to this many characters.
+const VALUE_CHARS_MAX: usize = 80;
 
 /// Show or edit the state of an object.
 ///
@@ -34,7 +34,7 @@ pub struct State {
     #[arg(long, value_name = "ROW")]
     after: Option<String>,
     /// Set a row. Can be repeated.
-    #[arg(long, value_name = "ROW=VALUE", value_parser = super::deploy::pair, conflicts_with = "after")]
+    #[arg(long, value_name = "ROW=VALUE", value_parser = super::deploy::parse_key_value, conflicts_with = "after")]
     set: Vec<(String, String)>,
     /// Delete a row. Can be repeated.
     #[arg(long, value_name = "ROW", conflicts_with = "after")]
@@ -47,10 +47,10 @@ pub struct State {
 impl State {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         if !self.set.is_empty() || !self.delete.is_empty() {
-            return self.mend(global);
+            return self.edit(global);
         }
         let query = RowsQuery { key: self.key, after: self.after };
-        let found = global.client()?.ask(&ROWS, &self.workload, &query, &(), SLOW)?;
+        let found = global.client()?.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&found.json, || {
             if found.value.rows.is_empty() {
                 return "no rows\n".into();
@@ -58,7 +58,7 @@ impl State {
             let mut table =
                 Table::new(&[("BUCKET", Align::Left), ("KEY", Align::Left), ("VALUE", Align::Left)]);
             for row in &found.value.rows {
-                table.row([row.bucket.clone().unwrap_or_default(), row.key.clone(), cut(&row.value)]);
+                table.row([row.bucket.clone().unwrap_or_default(), row.key.clone(), truncate(&row.value)]);
             }
             let next = found
                 .value
@@ -71,18 +71,18 @@ impl State {
 }
 
 impl State {
-    fn mend(self, global: &Global) -> anyhow::Result<()> {
+    fn edit(self, global: &Global) -> anyhow::Result<()> {
         let row = |key, value| RowChange { bucket: self.bucket.clone(), key, value };
         let set = self.set.iter().map(|(key, value)| row(key.clone(), Some(value.clone())));
         let deleted = self.delete.iter().map(|key| row(key.clone(), None));
-        let mend = Mend { key: self.key.clone(), changes: set.chain(deleted).collect() };
-        let done = global.client()?.ask(&MEND, &self.workload, &(), &mend, SLOW)?;
+        let request = Mend { key: self.key.clone(), changes: set.chain(deleted).collect() };
+        let done = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
         global.output().print(&done.json, || format!("changed {} row(s)\n", done.value.changes))
     }
 }
 
-fn cut(value: &str) -> String {
-    match value.char_indices().nth(SHOWN_MAX) {
+fn truncate(value: &str) -> String {
+    match value.char_indices().nth(VALUE_CHARS_MAX) {
         Some((at, _)) => format!("{}...", &value[..at]),
         None => value.to_owned(),
     }

@@ -1,4 +1,4 @@
-//! `shardloom status`: the cluster at a glance.
+//! `shardloom status`: an overview of the cluster.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,19 +10,18 @@ use shardloom_api::nodes::NodeState;
 use shardloom_api::plan::Levelling;
 use shardloom_api::status::{Canary, Formats, Health, STATUS, Status as ClusterStatus};
 
-use super::again::{Seen, again};
-use super::client::{Answer, Client};
+use super::client::{ApiResponse, Client};
 use super::client_error::ClientError;
 use super::global::Global;
-use super::screen::Tone;
+use super::refresh::{PollResult, refresh_loop};
+use super::terminal::LineStyle;
 use super::{certificates, moves, nodes, operations, progress};
 use crate::credentials::Credentials;
-use shardloom_api::calendar::span;
-use shardloom_api::text::in_one_line;
+use shardloom_api::calendar::format_span;
+use shardloom_api::text::escape_line;
 use shardloom_api::tolerance::FaultTolerance;
 
-/// How often a wait looks again.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Show cluster status.
 ///
@@ -50,25 +49,26 @@ pub struct Status {
 impl Status {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         if let Some(seconds) = self.watch {
-            let look = || match global.client().and_then(|client| client.read(&STATUS)) {
-                Ok(status) => Seen::Found(status.json, text(&status.value)),
-                Err(error) => Seen::Failed(format!("{DOWN:<10} {error}")),
+            let poll = || match global.client().and_then(|client| client.read(&STATUS)) {
+                Ok(status) => PollResult::Success(status.json, format_status(&status.value)),
+                Err(error) => PollResult::Failed(format!("{DOWN:<10} {error}")),
             };
-            return again(&global.output(), Duration::from_secs(seconds), look, tone);
+            return refresh_loop(&global.output(), Duration::from_secs(seconds), poll, line_style);
         }
         let (client, status) = match self.wait {
-            Some(seconds) => all_served(global, Duration::from_secs(seconds), self.all_nodes)?,
+            Some(seconds) => wait_until_served(global, Duration::from_secs(seconds), self.all_nodes)?,
             None => {
                 let client = global.client()?;
                 let status = client.read(&STATUS)?;
                 (client, status)
             }
         };
-        let Answer { json, value: status } = status;
-        // Where the other nodes are is good to know once this one is gone.
-        let _ = Credentials::of_user()
-            .and_then(|user| user.learn(client.servers(), &status.cluster_id, &servers(&client, &status)));
-        global.output().print_toned(&json, || text(&status), tone)?;
+        let ApiResponse { json, value: status } = status;
+        // Save the addresses of the other nodes, in case this one goes away.
+        let _ = Credentials::for_current_user().and_then(|user| {
+            user.add_servers(client.servers(), &status.cluster_id, &servers(&client, &status))
+        });
+        global.output().print_colored(&json, || format_status(&status), line_style)?;
         if status.health == Health::Down {
             bail!("the cluster is partly or completely down");
         }
@@ -76,7 +76,7 @@ impl Status {
     }
 }
 
-/// Where the nodes of a cluster answer, that of the client first.
+/// Returns the addresses of all nodes, starting with the client's own servers.
 pub(super) fn servers(client: &Client, status: &ClusterStatus) -> Vec<String> {
     let is_https = client.servers().iter().any(|server| server.starts_with("https:"));
     let scheme = if is_https { "https" } else { "http" };
@@ -85,12 +85,12 @@ pub(super) fn servers(client: &Client, status: &ClusterStatus) -> Vec<String> {
     client.servers().iter().cloned().chain(others).collect()
 }
 
-/// Nodes that answer, and are not ready: they may have to compile what is deployed.
+/// Returns the nodes that respond but are not ready, for example because they are still compiling workloads.
 fn not_ready(global: &Global, client: &Client, status: &ClusterStatus) -> Result<Vec<String>, ClientError> {
     let mut waiting = Vec::new();
     for server in servers(client, status) {
-        // Who cannot be reached from here says nothing; the status says who is down.
-        if !waiting.contains(&server) && global.client_of(&server)?.denies(&READYZ) {
+        // Ignore nodes that cannot be reached from here. The status reports the ones that are down.
+        if !waiting.contains(&server) && global.client_for_server(&server)?.fails_check(&READYZ) {
             waiting.push(server);
         }
     }
@@ -100,20 +100,20 @@ fn not_ready(global: &Global, client: &Client, status: &ClusterStatus) -> Result
 /// Waits until every shard is served and every node is ready, and returns the last status.
 ///
 /// A node that is down is ignored, unless `all_nodes` is set.
-fn all_served(
+fn wait_until_served(
     global: &Global,
     within: Duration,
     all_nodes: bool,
-) -> anyhow::Result<(Client, Answer<ClusterStatus>)> {
+) -> anyhow::Result<(Client, ApiResponse<ClusterStatus>)> {
     let end = Instant::now() + within;
     let mut bar = None;
-    let first = progress::wait("requesting cluster status");
+    let first = progress::spinner("requesting cluster status");
     loop {
-        // A cluster that is being made has not logged its user in yet.
+        // A cluster that is still starting may not have saved the user's credentials yet.
         let client = global.client()?;
-        let asked = client.read(&STATUS);
+        let result = client.read(&STATUS);
         let late = Instant::now() >= end;
-        match asked {
+        match result {
             Err(error) if late => return Err(error.into()),
             Err(error) => first.set_message(format!("requesting cluster status: {error}")),
             Ok(status) => {
@@ -123,7 +123,7 @@ fn all_served(
                 bar.set_position(shards.served.into());
                 if shards.all_served() {
                     let waiting = not_ready(global, &client, &status.value)?;
-                    let words = if !waiting.is_empty() {
+                    let message = if !waiting.is_empty() {
                         format!(
                             "{} is not ready; it may still be compiling the deployed workloads",
                             waiting.join(", ")
@@ -136,9 +136,9 @@ fn all_served(
                     };
                     if late {
                         bar.finish_and_clear();
-                        bail!("all shards are served, but {words}");
+                        bail!("all shards are served, but {message}");
                     }
-                    bar.set_message(words);
+                    bar.set_message(message);
                 }
                 if late {
                     bar.finish_and_clear();
@@ -146,7 +146,7 @@ fn all_served(
                 }
             }
         }
-        thread::sleep(POLL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -160,22 +160,22 @@ fn absent_node(status: &ClusterStatus) -> Option<String> {
     Some(format!("node {} is not responding", absent.id))
 }
 
-/// How much a line of the status matters.
-fn tone(line: &str) -> Tone {
+/// Returns the style of a status line.
+fn line_style(line: &str) -> LineStyle {
     match line.split_whitespace().next() {
-        Some(DOWN) => Tone::Failure,
-        Some(WARNING) => Tone::Warning,
+        Some(DOWN) => LineStyle::Failure,
+        Some(WARNING) => LineStyle::Warning,
         _ => nodes::tone(line),
     }
 }
 
-fn text(status: &ClusterStatus) -> String {
+fn format_status(status: &ClusterStatus) -> String {
     let mut text = String::new();
     for warning in &status.warnings {
         text.push_str(&format!(
             "{:<10} {}\n",
-            if text.is_empty() { worst(status.health) } else { WARNING },
-            in_one_line(warning),
+            if text.is_empty() { health_label(status.health) } else { WARNING },
+            escape_line(warning),
         ));
     }
     text.push_str(&format!(
@@ -183,13 +183,13 @@ fn text(status: &ClusterStatus) -> String {
          unavailable; {}\nworkloads  {}\n",
         status.cluster_id,
         status.leader.as_deref().unwrap_or("none: waiting for an election"),
-        elected(status.last_election_seconds_ago),
+        format_last_election(status.last_election_seconds_ago),
         status.epoch,
         status.term,
         status.shards.total,
         status.shards.served,
         status.shards.unavailable,
-        replicas(status),
+        format_replicas(status),
         status.workloads,
     ));
     if let Some(FaultTolerance { node_failures, critical_zones, .. }) = &status.fault_tolerance {
@@ -201,35 +201,35 @@ fn text(status: &ClusterStatus) -> String {
         text.push_str(&format!("canary     {workload} version {version} on {percent}% of shards\n"));
     }
     for operation in &status.operations {
-        let locks = operations::locks(operation);
+        let locks = operations::format_locks(operation);
         let locks = if locks.is_empty() { locks } else { format!(", locks {locks}") };
         text.push_str(&format!("operation  {} {}{locks}\n", operation.id, operation.kind));
     }
     if status.levelling == Levelling::Paused {
         text.push_str("rebalance  paused; run `shardloom rebalance resume` to resume\n");
     }
-    text.push_str(&formats(status.formats.as_ref()));
+    text.push_str(&format_level_line(status.formats.as_ref()));
     if let Some(rotation) = &status.certificate_rotation {
-        text.push_str(&format!("rotation   of certificates {}\n", certificates::line(rotation)));
+        text.push_str(&format!("rotation   of certificates {}\n", certificates::format_rotation(rotation)));
     }
-    text.push_str(&moves::line(&status.moves));
+    text.push_str(&moves::summary_line(&status.moves));
     text.push('\n');
     text.push_str(&nodes::table(&status.nodes));
     text.push_str(&moves::table(&status.moves));
     text
 }
 
-/// Begins the first line where calls fail: somebody who is woken at night reads that first.
+/// Label of the first line when calls are failing, so that an on-call operator sees it first.
 const DOWN: &str = "DOWN";
-/// Begins the lines that say what is wrong.
+/// Label of the other problem lines.
 const WARNING: &str = "warning";
 
-fn worst(health: Health) -> &'static str {
+fn health_label(health: Health) -> &'static str {
     if health == Health::Down { DOWN } else { WARNING }
 }
 
-/// Which formats the nodes write, while that is less than what the one that answers could.
-fn formats(formats: Option<&Formats>) -> String {
+/// Formats the cluster's format level, and the nodes that hold back a higher one.
+fn format_level_line(formats: Option<&Formats>) -> String {
     let Some(formats) = formats else { return String::new() };
     let Formats { level, readable, waits_for } = formats;
     match waits_for.as_slice() {
@@ -240,12 +240,12 @@ fn formats(formats: Option<&Formats>) -> String {
     }
 }
 
-/// When the last election was, on the clock of the node that answered.
-fn elected(seconds_ago: Option<u64>) -> String {
-    seconds_ago.map(|seconds| format!(" (last election {} ago)", span(seconds))).unwrap_or_default()
+/// Formats the time since the last election, by the clock of the node that replied.
+fn format_last_election(seconds_ago: Option<u64>) -> String {
+    seconds_ago.map(|seconds| format!(" (last election {} ago)", format_span(seconds))).unwrap_or_default()
 }
 
-fn replicas(status: &ClusterStatus) -> String {
+fn format_replicas(status: &ClusterStatus) -> String {
     let (wanted, fewer) = (status.replicas, status.shards.under_replicated);
     match status.replicas_possible.filter(|possible| *possible < wanted) {
         Some(possible) => format!("{wanted} replicas configured, {possible} possible"),
@@ -261,14 +261,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_has_a_colour() {
+    fn problem_lines_are_coloured() {
         let tones =
             ["DOWN       all", "warning    some", "00000000000000a1  n1  unreachable  voter", "leader     a"];
-        assert_eq!(tones.map(tone), [Tone::Failure, Tone::Warning, Tone::Failure, Tone::Plain]);
+        assert_eq!(
+            tones.map(line_style),
+            [LineStyle::Failure, LineStyle::Warning, LineStyle::Failure, LineStyle::Plain]
+        );
     }
 
     #[test]
-    fn a_live_node_without_a_build_is_absent() {
+    fn node_without_build_is_absent() {
         let node = Node { id: "a1".into(), state: NodeState::Live, ..Node::default() };
         let mut status = ClusterStatus { health: Health::Ok, nodes: vec![node], ..ClusterStatus::default() };
         assert_eq!(absent_node(&status).as_deref(), Some("node a1 is not responding"));
@@ -280,24 +283,24 @@ mod tests {
     fn missing_replicas_are_reported() {
         let mut status =
             ClusterStatus { replicas: 3, replicas_possible: Some(3), ..ClusterStatus::default() };
-        assert_eq!(replicas(&status), "3 replica(s) each");
+        assert_eq!(format_replicas(&status), "3 replica(s) each");
         status.shards.under_replicated = 5;
-        assert_eq!(replicas(&status), "3 replicas configured, 5 shard(s) have fewer");
+        assert_eq!(format_replicas(&status), "3 replicas configured, 5 shard(s) have fewer");
     }
 
     #[test]
-    fn a_canary_is_a_line_of_its_own() {
+    fn canary_has_own_line() {
         let canary = Canary { workload: "words".into(), version: 2, share: "5%".into(), ..Canary::default() };
-        let shown = text(&ClusterStatus { canaries: vec![canary], ..ClusterStatus::default() });
-        assert!(shown.contains("\ncanary     words version 2 on 5% of shards\n"), "{shown}");
+        let output = format_status(&ClusterStatus { canaries: vec![canary], ..ClusterStatus::default() });
+        assert!(output.contains("\ncanary     words version 2 on 5% of shards\n"), "{output}");
     }
 
     #[test]
-    fn people_read_how_long_ago_the_last_election_was() {
-        let told = [0, 119, 120, 7_199, 7_200].map(|seconds| elected(Some(seconds)));
+    fn formats_election_age() {
+        let formatted = [0, 119, 120, 7_199, 7_200].map(|seconds| format_last_election(Some(seconds)));
         let ago =
             ["0 s", "119 s", "2 min", "119 min", "2 h"].map(|ago| format!(" (last election {ago} ago)"));
-        assert_eq!(told, ago);
-        assert_eq!(elected(None), "");
+        assert_eq!(formatted, ago);
+        assert_eq!(format_last_election(None), "");
     }
 }

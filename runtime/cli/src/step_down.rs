@@ -1,4 +1,4 @@
-//! `shardloom step-down`: another node leads.
+//! `shardloom step-down`: makes the leader hand over to another node.
 
 use clap::Args;
 use shardloom_api::nodes::STEP_DOWN;

@@ -1,24 +1,25 @@
-//! Tables for people: aligned columns, no borders, so that `grep` and `awk` work on them too. On a terminal, rows that are too
-//! wide go on in a line of their own.
+//! Text tables with aligned columns and no borders, so that `grep` and `awk` work on them. On a terminal,
+//! rows that are too wide wrap onto a continuation line.
 
 use std::borrow::Cow;
 
-use shardloom_api::text::in_one_line;
+use shardloom_api::text::escape_line;
 
-use super::screen;
+use super::terminal;
 
-/// Between two columns, and before a line that goes on.
+/// Separates columns, and indents continuation lines.
 const GAP: &str = "  ";
 
-/// Characters to which a column is padded. A longer cell is printed whole, but does not widen the other rows.
+/// Maximum width to which a column is padded. A longer cell is printed whole, but does not widen the other
+/// rows.
 const COLUMN_WIDTH_MAX: usize = 256;
 
-/// How a column is aligned.
+/// Column alignment.
 #[derive(Clone, Copy)]
 pub(super) enum Align {
-    /// Words.
+    /// For text.
     Left,
-    /// Numbers.
+    /// For numbers.
     Right,
 }
 
@@ -29,18 +30,18 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// A table with these columns and no row.
+    /// Creates an empty table with these columns.
     pub(super) fn new(columns: &[(&'static str, Align)]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new() }
     }
 
-    /// Adds a row; a dash stands where a cell is empty.
+    /// Adds a row. Empty cells are shown as a dash.
     pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len());
-        let dashed = |cell: String| match in_one_line(&cell) {
+        let dashed = |cell: String| match escape_line(&cell) {
             Cow::Borrowed("") => "-".to_owned(),
             Cow::Borrowed(_) => cell,
-            Cow::Owned(shown) => shown,
+            Cow::Owned(escaped) => escaped,
         };
         self.rows.push(cells.into_iter().map(dashed).collect());
     }
@@ -48,13 +49,13 @@ impl Table {
 
 impl std::fmt::Display for Table {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.within(screen::size().map_or(usize::MAX, |screen| screen.columns)))
+        f.write_str(&self.render(terminal::size().map_or(usize::MAX, |screen| screen.columns)))
     }
 }
 
 impl Table {
-    /// The table with lines of at most so many columns, as far as its cells allow it.
-    fn within(&self, columns: usize) -> String {
+    /// Renders the table, wrapping lines at `columns` where the cells allow it.
+    fn render(&self, columns: usize) -> String {
         let width = |(index, (name, _)): (usize, &(&str, Align))| {
             let longest = self.rows.iter().map(|row| row[index].chars().count()).max();
             longest.unwrap_or(0).max(name.len()).min(COLUMN_WIDTH_MAX)
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_end_and_words_begin_in_line() {
+    fn aligns_text_left_numbers_right() {
         let mut table = Table::new(&[("NODE", Align::Left), ("SHARDS", Align::Right)]);
         table.row(["a".into(), "1024".into()]);
         table.row(["long".into(), String::new()]);
@@ -97,21 +98,21 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_cell_does_not_widen_other_rows() {
+    fn huge_cell_spares_other_rows() {
         let mut table = Table::new(&[("CONFIG", Align::Left), ("VERSION", Align::Right)]);
         let huge = "x".repeat(70_000);
         table.row([huge.clone(), "1".into()]);
         table.row(["small".into(), "2".into()]);
-        let text = table.within(usize::MAX);
+        let text = table.render(usize::MAX);
         assert!(text.contains(&huge) && text.len() < huge.len() + 3 * COLUMN_WIDTH_MAX);
     }
 
     #[test]
-    fn a_row_that_is_too_wide_goes_on_in_the_next_line() {
+    fn wide_rows_wrap() {
         let mut table = Table::new(&[("NODE", Align::Left), ("SHARDS", Align::Right), ("ZONE", Align::Left)]);
         table.row(["a".into(), "1024".into(), "north".into()]);
-        assert_eq!(table.within(19), "NODE  SHARDS  ZONE\na       1024  north\n");
-        assert_eq!(table.within(18), "NODE  SHARDS\n  ZONE\na       1024\n  north\n");
-        assert_eq!(table.within(1), "NODE\n  SHARDS\n  ZONE\na\n    1024\n  north\n");
+        assert_eq!(table.render(19), "NODE  SHARDS  ZONE\na       1024  north\n");
+        assert_eq!(table.render(18), "NODE  SHARDS\n  ZONE\na       1024\n  north\n");
+        assert_eq!(table.render(1), "NODE\n  SHARDS\n  ZONE\na\n    1024\n  north\n");
     }
 }

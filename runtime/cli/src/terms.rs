@@ -2,12 +2,12 @@
 
 use shardloom_api::nodes::NodeState;
 
-/// The state of a node.
+/// Returns the display name of a node state.
 pub(super) fn node_state(state: NodeState) -> &'static str {
     if state == NodeState::Silent { "unreachable" } else { state.name() }
 }
 
-/// What a timer or message waits for.
+/// Returns the display name of the reason why a timer or message is waiting.
 pub(super) fn waits_for(value: &str) -> &str {
     match value {
         "person" => "operator",
@@ -20,7 +20,7 @@ pub(super) fn waits_for(value: &str) -> &str {
     }
 }
 
-/// The code of a failed benchmark call.
+/// Returns the display name of a failed benchmark call's code.
 pub(super) fn bench_failure(code: &str) -> &str {
     if code == "given-up" { "canceled" } else { code }
 }

@@ -1,15 +1,15 @@
-//! A time as people write it: `500ms`, `60s` or `1m`.
+//! Parses and formats durations such as `500ms`, `60s` or `1m`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// How long something may take.
+/// A timeout given on the command line or in `shardloom.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(super) struct Timeout {
-    /// In milliseconds; more than none.
+    /// Milliseconds, always greater than zero.
     pub(super) ms: u32,
 }
 
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_has_a_unit() {
+    fn requires_unit() {
         for (text, ms) in [("500ms", 500), ("60s", 60_000), ("1m", 60_000), ("2 min", 120_000)] {
             assert_eq!(text.parse::<Timeout>().unwrap().ms, ms, "{text}");
         }

@@ -1,4 +1,4 @@
-//! `shardloom timers`, `pause` and `resume`: the calls that a workload makes to itself later.
+//! `shardloom timers`, `pause` and `resume`: manage a workload's timers.
 
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
@@ -9,9 +9,9 @@ use shardloom_api::timers::{
 };
 use shardloom_api::{Code, calendar, workloads};
 
-use super::client::{Client, ClientError, SLOW};
+use super::client::{Client, ClientError, LONG_TIMEOUT};
 use super::global::Global;
-use super::question::{self, Reader};
+use super::prompt::{self, PromptMode};
 use super::table::{Align, Table};
 use super::{output, progress, terms};
 
@@ -121,7 +121,7 @@ impl Timers {
         if let (Some((name, act, done)), Some(key)) = (change, &self.key) {
             let change = Change { key: key.clone(), name: name.clone(), act, given_up: false };
             let client = global.client()?;
-            let changed = client.ask(&CHANGE, &self.workload, &(), &change, SLOW)?;
+            let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
             if act == Act::Run {
                 warn_if_paused(&client, &self.workload);
             }
@@ -135,7 +135,7 @@ impl Timers {
             after_name: after.next(),
             limit: Some(self.limit),
         };
-        let found = global.client()?.ask(&LIST, &self.workload, &query, &(), SLOW)?;
+        let found = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&found.json, || {
             let timers = &found.value;
             let mut text =
@@ -163,10 +163,10 @@ impl Timers {
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
         let (act, done) = if self.run_all { (Act::Run, "retrying") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
-        let mut all = self.all_given_up(&client)?;
+        let mut all = self.list_dead_letters(&client)?;
         all.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
-        if self.drop_all && !all.is_empty() && Reader::of(self.yes) == Reader::Person {
-            question::go_on(&format!(
+        if self.drop_all && !all.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive {
+            prompt::confirm(&format!(
                 "{} dead-lettered timer(s) of {workload} will be deleted and will never run.",
                 all.len()
             ))?;
@@ -187,14 +187,14 @@ impl Timers {
         })
     }
 
-    fn all_given_up(&self, client: &Client) -> anyhow::Result<Vec<Timer>> {
+    fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Timer>> {
         let mut all: Vec<Timer> = Vec::new();
         loop {
             let (after_key, after_name) =
                 all.last().map(|last| (last.key.clone(), last.name.clone())).unzip();
             let query =
                 ListQuery { key: self.key.clone(), given_up: true, after_key, after_name, limit: None };
-            let page = client.ask(&LIST, &self.workload, &query, &(), SLOW)?.value;
+            let page = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
             let unknown = page.unknown_shards;
             ensure!(unknown == 0, "{unknown} shard(s) are unavailable, so nothing was changed; try again");
             let is_last = !page.more || page.timers.is_empty();
@@ -208,12 +208,13 @@ impl Timers {
 
 /// Returns the number of timers that were found. Nodes of older releases need one request for each.
 fn change_many(client: &Client, workload: &str, changes: &[Change]) -> Result<usize, ClientError> {
-    match client.ask(&CHANGE_MANY, workload, &(), &ManyTimers { changes: changes.to_vec() }, SLOW) {
-        Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {}
+    match client.request(&CHANGE_MANY, workload, &(), &ManyTimers { changes: changes.to_vec() }, LONG_TIMEOUT)
+    {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
         reply => return Ok(reply?.value.changed),
     }
-    let change_one = |change| match client.ask(&CHANGE, workload, &(), change, SLOW) {
-        Err(ClientError::Refused { problem, .. }) if problem.is(Code::NotFound) => Ok(0),
+    let change_one = |change| match client.request(&CHANGE, workload, &(), change, LONG_TIMEOUT) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound) => Ok(0),
         reply => reply.map(|_| 1),
     };
     changes.iter().map(change_one).sum()
@@ -223,7 +224,7 @@ fn change_many(client: &Client, workload: &str, changes: &[Change]) -> Result<us
 pub(super) fn warn_if_paused(client: &Client, name: &str) {
     let deployed = client.read(&workloads::LIST).map(|list| list.value).unwrap_or_default();
     if deployed.iter().any(|workload| workload.name == name && workload.paused) {
-        output::say(format!(
+        output::print_stderr(format!(
             "shardloom: warning: {name} is paused, so no timer or message runs until `shardloom resume {name}`"
         ));
     }
@@ -244,7 +245,7 @@ fn table(timers: &[Timer]) -> String {
         table.row([
             timer.key.clone(),
             timer.name.clone(),
-            timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::utc),
+            timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::format_utc),
             timer.every_ms.map(|every| format!("{} s", every as f64 / 1000.0)).unwrap_or_default(),
             timer.method.clone(),
             timer.due_unix_ms.map(|_| timer.tries.to_string()).unwrap_or_default(),
@@ -257,7 +258,7 @@ fn table(timers: &[Timer]) -> String {
 
 impl Pause {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let done = global.client()?.ask(&PAUSE, &self.workload, &(), &(), SLOW)?;
+        let done = global.client()?.request(&PAUSE, &self.workload, &(), &(), LONG_TIMEOUT)?;
         global
             .output()
             .print(&done.json, || format!("paused timers and message delivery for {0}\n", self.workload))
@@ -273,7 +274,7 @@ impl Resume {
                 format!("resumed timers and message delivery for {} workload(s)\n", resumed.len())
             });
         };
-        let done = client.ask(&RESUME, name, &(), &(), SLOW)?;
+        let done = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
         global.output().print(&done.json, || format!("resumed timers and message delivery for {name}\n"))
     }
 }
@@ -285,12 +286,14 @@ fn resume_all(client: &Client) -> anyhow::Result<Vec<String>> {
     let bar = progress::count("workloads resumed", paused.len() as u64);
     let (total, mut resumed) = (paused.len(), Vec::new());
     for workload in paused {
-        match client.ask(&RESUME, &workload.name, &(), &(), SLOW) {
+        match client.request(&RESUME, &workload.name, &(), &(), LONG_TIMEOUT) {
             Ok(_) => resumed.push(workload.name),
-            Err(ClientError::Refused { problem, .. })
+            Err(ClientError::Rejected { problem, .. })
                 if problem.is(Code::Refused) || problem.is(Code::UnknownWorkload) =>
             {
-                bar.suspend(|| output::say(format!("shardloom: {}: {}", workload.name, problem.detail)));
+                bar.suspend(|| {
+                    output::print_stderr(format!("shardloom: {}: {}", workload.name, problem.detail))
+                });
             }
             Err(error) => {
                 let context = format!("resumed {} of {total} workload(s)", resumed.len());

@@ -1,6 +1,7 @@
-//! `shardloom to-objects`: a workload that keeps its state by shard keeps it by key from then on.
+//! `shardloom to-objects`: converts a workload's state from shard scope to object scope.
 //!
-//! It is undeployed, backed up, and restored alone with its rows in their new places. So the state as it was is in a backup.
+//! The workload is undeployed, backed up, and then restored on its own with its rows converted. The original
+//! state therefore remains in the backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,31 +18,31 @@ use shardloom_api::restore::Begin;
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
 use shardloom_api::{Code, timers};
-use shardloom_objects::bounds::WriteBounds;
-use shardloom_objects::feed::is_of_feed;
+use shardloom_objects::feed::is_feed_row;
 use shardloom_objects::key_layout::split;
+use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::object::KEY_BYTES_MAX;
 use shardloom_objects::replies;
-use shardloom_objects::rescoping::Rescoping;
+use shardloom_objects::scope_migration::ScopeMigration;
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::kept::{KeptName, KeptVersion, KeptWorkload};
+use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::key::shard_of_str;
 
 use super::backup_dir::BackupDir;
-use super::client::{Client, ClientError, SLOW};
+use super::client::{Client, ClientError, LONG_TIMEOUT};
 use super::global::Global;
-use super::question::{self, Reader};
-use super::restore_partial::RowsOf;
-use super::restore_steps::{Checked, Take};
+use super::prompt::{self, PromptMode};
+use super::restore_partial::RowSource;
+use super::restore_steps::{RowSink, VerifiedBackup};
 use super::row_pattern::RowPattern;
-use super::shard_work::each_shard;
-use super::to_objects_plan::Plan;
+use super::shard_work::map_shards;
+use super::to_objects_plan::ConversionPlan;
 use super::{backup, contents, operation_client, output, restore_partial};
 
-/// The level of formats that it takes.
-const LEVEL: u32 = 9;
+/// Format level that the conversion requires.
+const REQUIRED_LEVEL: u32 = 9;
 
 /// Convert a workload from shard scope to object scope.
 ///
@@ -80,7 +81,7 @@ pub struct ToObjects {
 
 /// A conversion whose workload is undeployed.
 struct Conversion {
-    plan: Plan,
+    plan: ConversionPlan,
     directory: BackupDir,
     /// The id of its operation, or `None` below format level 10.
     operation: Option<u64>,
@@ -91,15 +92,16 @@ struct Conversion {
 /// The result of converting the rows of one shard, computed before anything changes.
 #[derive(Default)]
 struct ShardPreview {
-    rescoping: Rescoping,
+    rescoping: ScopeMigration,
     objects: BTreeSet<String>,
     bytes: u64,
 }
 
-/// Whose the rows of a workload are.
-struct Owners<'a> {
-    asked: &'a ToObjects,
-    /// The cluster's, where the built-in shard function places keys: then only a key of the row's shard can be its object.
+/// Maps a workload's rows to their objects.
+struct RowMapper<'a> {
+    args: &'a ToObjects,
+    /// The cluster's shard count, if the workload uses the built-in shard function. A row can then belong
+    /// only to a key on its own shard.
     shard_count: Option<u32>,
 }
 
@@ -118,10 +120,10 @@ impl ToObjects {
     ) -> anyhow::Result<()> {
         let name = &self.name.clone();
         let Conversion { plan, directory, operation, replaces_state } = match self
-            .interrupted(client, seen)?
+            .find_interrupted(client, seen)?
         {
             Some(conversion) => {
-                self.complete_patterns(&conversion.plan.kept)?;
+                self.apply_default_patterns(&conversion.plan.kept)?;
                 if let Some(running) = conversion.operation.and_then(|id| seen.get(id)) {
                     ensure!(
                         running.options == self.options(),
@@ -135,17 +137,17 @@ impl ToObjects {
             }
             None => {
                 let (plan, senders) = self.plan(client)?;
-                self.complete_patterns(&plan.kept)?;
+                self.apply_default_patterns(&plan.kept)?;
                 let objects = self.count_objects(client, &plan.kept)?;
                 if self.check {
-                    let told = || {
+                    let message = || {
                         format!(
                             "every row of {name} belongs to one of {objects} object(s); nothing was changed"
                         )
                     };
-                    return global.output().print(&json!({ "name": name, "objects": objects }), told);
+                    return global.output().print(&json!({ "name": name, "objects": objects }), message);
                 }
-                self.ask(objects, &senders)?;
+                self.confirm(objects, &senders)?;
                 self.start(client, seen, plan)?
             }
         };
@@ -153,41 +155,39 @@ impl ToObjects {
             operation_client::announce(id);
         }
         if directory.is_unfinished() {
-            let deployed = BTreeMap::from([(name.clone(), KeptName::Deployed(plan.kept))]);
-            backup::make(client, &directory, deployed).map_err(|error| match operation {
+            let deployed = BTreeMap::from([(name.clone(), SavedName::Deployed(plan.kept))]);
+            backup::write_backup(client, &directory, deployed).map_err(|error| match operation {
                 Some(id) => self.explain_failure(client, id, error),
                 None => error.context(format!(
                     "{name} is undeployed and its state is unchanged. Run the same command again to resume"
                 )),
             })?;
         }
-        let backup = Checked::open(&self.directory)?;
-        let (version, rows) = self.bring_back(client, &backup, operation, replaces_state)?;
-        Plan::remove(&directory)?;
+        let backup = VerifiedBackup::open(&self.directory)?;
+        let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
+        ConversionPlan::remove(&directory)?;
         // The last step of an operation resumes the timers itself.
         if !plan.was_paused && operation.is_none() {
-            client.ask(&timers::RESUME, name, &(), &(), SLOW)?;
+            client.request(&timers::RESUME, name, &(), &(), LONG_TIMEOUT)?;
         }
-        let left = backup.left(client, &BTreeMap::from([(name.clone(), KeptName::Rows)]));
-        global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": left.paused }), || {
+        let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedName::Rows)]));
+        global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }), || {
             format!(
                 "converted {name} to object scope as version {version}. Use --state-scope object in future \
                  deploys. The original state is backed up in {}{}",
                 self.directory.display(),
-                left.told()
+                follow_up.instructions()
             )
         })
     }
 
-    /// The conversion that an earlier run with this directory has left unfinished.
-    ///
-    /// # Errors
-    /// Another operation locks the workload, or that run is still using the directory.
-    fn interrupted(&self, client: &Client, seen: &OperationList) -> anyhow::Result<Option<Conversion>> {
-        let plan = Plan::read(&self.directory).filter(|plan| !self.check && plan.name == self.name);
+    /// Returns the conversion that an earlier run with this directory left unfinished. Fails if another
+    /// operation locks the workload, or if that run is still using the directory.
+    fn find_interrupted(&self, client: &Client, seen: &OperationList) -> anyhow::Result<Option<Conversion>> {
+        let plan = ConversionPlan::read(&self.directory).filter(|plan| !self.check && plan.name == self.name);
         let holder = seen.running().find(|operation| operation.summary.workloads.contains(&self.name));
         let is_resumed = match (&plan, holder) {
-            (Some(Plan { token: None, cluster, .. }), _) => {
+            (Some(ConversionPlan { token: None, cluster, .. }), _) => {
                 *cluster == client.read(&STATUS)?.value.cluster_id
                     && client.read(&LIST)?.value.iter().all(|workload| workload.name != self.name)
             }
@@ -221,14 +221,19 @@ impl ToObjects {
         }))
     }
 
-    /// The patterns as command-line options.
+    /// Returns the patterns as command-line options.
     fn options(&self) -> Vec<String> {
         let rows = self.row.iter().map(|pattern| format!("--row={}", pattern.source));
         rows.chain(self.bucket.iter().map(|pattern| format!("--bucket={}", pattern.source))).collect()
     }
 
-    /// Stores the plan and undeploys the workload, unless that has changed since it was checked.
-    fn start(&self, client: &Client, seen: &OperationList, mut plan: Plan) -> anyhow::Result<Conversion> {
+    /// Stores the plan and undeploys the workload, unless the workload has changed since it was checked.
+    fn start(
+        &self,
+        client: &Client,
+        seen: &OperationList,
+        mut plan: ConversionPlan,
+    ) -> anyhow::Result<Conversion> {
         let name = &self.name;
         let Some(invocation) = operation_client::invocation(seen, &self.directory, self.options()) else {
             // Below format level 10, a deploy can still slip in between this check and the undeploy.
@@ -240,7 +245,7 @@ impl ToObjects {
             );
             let directory = BackupDir::create(&self.directory)?;
             latest.write(&directory)?;
-            client.ask(&UNDEPLOY, name, &UndeployQuery::default(), &(), SLOW)?;
+            client.request(&UNDEPLOY, name, &UndeployQuery::default(), &(), LONG_TIMEOUT)?;
             return Ok(Conversion { plan: latest, directory, operation: None, replaces_state: false });
         };
         let (directory, token) = (BackupDir::create(&self.directory)?, operation_client::random_token()?);
@@ -256,9 +261,9 @@ impl ToObjects {
             Ok(id) => Ok(Conversion { plan, directory, operation: Some(id), replaces_state: false }),
             Err(error) => {
                 // After any other error the operation may be running, and needs its plan.
-                let is_rejected = matches!(error.downcast_ref(), Some(ClientError::Refused { problem, .. })
+                let is_rejected = matches!(error.downcast_ref(), Some(ClientError::Rejected { problem, .. })
                     if problem.is(Code::Refused) || problem.is(Code::UnknownWorkload));
-                if is_rejected && Plan::remove(&directory).is_ok() {
+                if is_rejected && ConversionPlan::remove(&directory).is_ok() {
                     directory.discard();
                 }
                 Err(error)
@@ -266,83 +271,93 @@ impl ToObjects {
         }
     }
 
-    /// Takes the usual patterns where none is given.
-    fn complete_patterns(&mut self, kept: &KeptWorkload) -> anyhow::Result<()> {
+    /// Applies the default patterns if none were given.
+    fn apply_default_patterns(&mut self, saved: &SavedWorkload) -> anyhow::Result<()> {
         if self.row.is_empty() && self.bucket.is_empty() {
-            // Any name fits `{key}`, and only the built-in function can tell that it is no key.
+            // Every name matches `{key}`, and only the built-in shard function can rule out a wrong key.
             ensure!(
-                current(kept)?.shard_function.is_none(),
+                current_spec(saved)?.shard_function.is_none(),
                 "{} has a custom shard function; use --row or --bucket to specify where the key appears in \
                  its row names",
                 self.name
             );
-            let known = |pattern: &str| pattern.parse().expect("it is a pattern");
-            (self.row, self.bucket) = (vec![known("{key}"), known("{key}\\0*")], vec![known("*/{key}")]);
+            let parse = |pattern: &str| pattern.parse().expect("it is a pattern");
+            (self.row, self.bucket) = (vec![parse("{key}"), parse("{key}\\0*")], vec![parse("*/{key}")]);
         }
         Ok(())
     }
 
-    /// Asks a person; a script is told of the senders.
-    fn ask(&self, objects: usize, senders: &[String]) -> anyhow::Result<()> {
+    /// Warns about the workloads in `senders`, and asks for confirmation if interactive.
+    fn confirm(&self, objects: usize, senders: &[String]) -> anyhow::Result<()> {
         let name = &self.name;
         if !senders.is_empty() {
-            output::say(format!(
+            output::print_stderr(format!(
                 "shardloom: {} cannot send to {name} during the conversion; check `shardloom messages NAME \
                  --dead-letters` afterwards",
                 senders.join(", ")
             ));
         }
-        if Reader::of(self.yes) == Reader::Nobody {
+        if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
             return Ok(());
         }
-        question::go_on(&format!(
+        prompt::confirm(&format!(
             "{name} will be split into {objects} object(s), each with access to only its own rows. The \
              workload will be offline until the conversion completes."
         ))
     }
 
-    /// Says what is deployed, and which other workloads may send it messages.
-    fn plan(&self, client: &Client) -> anyhow::Result<(Plan, Vec<String>)> {
+    /// Returns the plan for the deployed workload, and the other workloads that may send it messages.
+    fn plan(&self, client: &Client) -> anyhow::Result<(ConversionPlan, Vec<String>)> {
         let (name, status) = (&self.name, client.read(&STATUS)?.value);
         let level = status.formats.map_or(0, |formats| formats.level);
-        ensure!(level >= LEVEL, "to-objects requires format level {LEVEL}; upgrade all nodes first");
+        ensure!(
+            level >= REQUIRED_LEVEL,
+            "to-objects requires format level {REQUIRED_LEVEL}; upgrade all nodes first"
+        );
         let mut names = client.read(&NAMES)?.value;
-        let Some(KeptName::Deployed(kept)) = names.remove(name).map(|kept| kept.0) else {
+        let Some(SavedName::Deployed(saved)) = names.remove(name).map(|saved| saved.0) else {
             bail!("workload {name:?} not found; run `shardloom workloads` to list workloads");
         };
-        ensure!(kept.canary.is_none(), "{name} has a canary: promote it or roll it back first");
+        ensure!(saved.canary.is_none(), "{name} has a canary: promote it or roll it back first");
         let grant = Grant::Call { workload: name.clone() };
         names.retain(|_, other| match &other.0 {
-            KeptName::Deployed(other) => current(other).is_ok_and(|spec| spec.grants.contains(&grant)),
+            SavedName::Deployed(other) => current_spec(other).is_ok_and(|spec| spec.grants.contains(&grant)),
             _ => false,
         });
-        let was_paused = client.read_of(&SHOW, name)?.value.workload.paused;
-        let plan = Plan { cluster: status.cluster_id, name: name.clone(), was_paused, kept, token: None };
+        let was_paused = client.read_resource(&SHOW, name)?.value.workload.paused;
+        let plan = ConversionPlan {
+            cluster: status.cluster_id,
+            name: name.clone(),
+            was_paused,
+            kept: saved,
+            token: None,
+        };
         Ok((plan, names.into_keys().collect()))
     }
 
     /// Counts the objects. Fails if a row has no object, or if the converted rows would exceed `state_bytes`.
-    fn count_objects(&self, client: &Client, kept: &KeptWorkload) -> anyhow::Result<usize> {
+    fn count_objects(&self, client: &Client, saved: &SavedWorkload) -> anyhow::Result<usize> {
         let (name, shard_count) = (&self.name, client.read(&STATUS)?.value.shard_count);
-        let owners = self.owners(kept, shard_count)?;
-        let shards = each_shard(0..shard_count, |shard| {
+        let mapper = self.row_mapper(saved, shard_count)?;
+        let shards = map_shards(0..shard_count, |shard| {
             let preview = contents::fold_rows(client, shard, |preview: &mut ShardPreview, row| {
-                let (of, key) = row.split_key()?;
-                if of != name {
+                let (workload, key) = row.split_key()?;
+                if workload != name {
                     return Ok(());
                 }
                 if split(&key).is_some() {
-                    preview.objects.insert(owners.of(shard, &key)?);
+                    preview.objects.insert(mapper.object_key(shard, &key)?);
                 }
-                let converted = preview.rescoping.row((key, row.value), |key| owners.of(shard, key))?;
+                let converted =
+                    preview.rescoping.convert_row((key, row.value), |key| mapper.object_key(shard, key))?;
                 preview.bytes += metered_bytes(&converted);
                 Ok(())
             })?;
-            Ok((preview.objects.len(), preview.bytes + metered_bytes(&preview.rescoping.end()?)))
+            Ok((preview.objects.len(), preview.bytes + metered_bytes(&preview.rescoping.finish()?)))
         });
         let shards = shards.context("nothing was changed")?;
         let fullest = shards.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
-        let limit = WriteBounds::of(&current(kept)?.limits).state_bytes;
+        let limit = WriteLimits::from_workload(&current_spec(saved)?.limits).state_bytes;
         ensure!(
             fullest <= limit,
             "{name} would store {fullest} bytes on one shard after the conversion, over its limit of {limit}, because \
@@ -351,46 +366,47 @@ impl ToObjects {
         Ok(shards.iter().map(|(objects, _)| objects).sum())
     }
 
-    fn owners(&self, kept: &KeptWorkload, shard_count: u32) -> anyhow::Result<Owners<'_>> {
-        let spec = current(kept)?;
+    fn row_mapper(&self, saved: &SavedWorkload, shard_count: u32) -> anyhow::Result<RowMapper<'_>> {
+        let spec = current_spec(saved)?;
         ensure!(spec.state_scope == StateScope::Shard, "{} already uses object scope", self.name);
-        Ok(Owners { asked: self, shard_count: spec.shard_function.is_none().then_some(shard_count) })
+        Ok(RowMapper { args: self, shard_count: spec.shard_function.is_none().then_some(shard_count) })
     }
 
-    /// Says as which version, and with how many rows.
-    fn bring_back(
+    /// Restores the workload with its rows converted. Returns the new version and the number of rows.
+    fn restore_converted(
         &self,
         client: &Client,
-        backup: &Checked,
+        backup: &VerifiedBackup,
         operation: Option<u64>,
         replaces_state: bool,
     ) -> anyhow::Result<(u64, u64)> {
         let name = &self.name;
-        let Some(KeptName::Deployed(mut kept)) = backup.names().remove(name) else {
+        let Some(SavedName::Deployed(mut saved)) = backup.names().remove(name) else {
             bail!("{} does not contain a backup of {name}", self.directory.display());
         };
-        let owners = self.owners(&kept, backup.manifest.shard_count)?;
-        let mut spec = current(&kept)?.clone();
+        let mapper = self.row_mapper(&saved, backup.manifest.shard_count)?;
+        let mut spec = current_spec(&saved)?.clone();
         spec.state_scope = StateScope::Object;
-        let version = kept.newest + 1;
-        // No rollback can go to a version by shard.
-        kept.versions = vec![KeptVersion { version, before: None, spec }];
-        (kept.current, kept.newest) = (version, version);
-        let names = BTreeMap::from([(name.clone(), KeptName::Deployed(kept))]);
-        let rows_of: &RowsOf<'_> = &|entry, take| {
-            let mut rescoping = Rescoping::default();
+        let version = saved.newest + 1;
+        // Drop the old versions, because a rollback cannot return to shard scope.
+        saved.versions = vec![SavedVersion { version, before: None, spec }];
+        (saved.current, saved.newest) = (version, version);
+        let names = BTreeMap::from([(name.clone(), SavedName::Deployed(saved))]);
+        let rows_of: &RowSource<'_> = &|entry, sink| {
+            let mut rescoping = ScopeMigration::default();
             backup.directory.rows(entry, |row| match row.split_key()? {
-                (of, key) if of == name => give(
+                (workload, key) if workload == name => emit_rows(
                     name,
-                    rescoping.row((key, row.value.clone()), |key| owners.of(entry.shard, key))?,
-                    take,
+                    rescoping
+                        .convert_row((key, row.value.clone()), |key| mapper.object_key(entry.shard, key))?,
+                    sink,
                 ),
                 _ => Ok(()),
             })?;
-            give(name, rescoping.end()?, take)
+            emit_rows(name, rescoping.finish()?, sink)
         };
         let expected = match (restore_partial::expected_contents(backup, rows_of), operation) {
-            // A row that fits no pattern can be written between the check and the undeploy.
+            // A row that matches no pattern can be written between the check and the undeploy.
             (Err(error), Some(id)) if !replaces_state => {
                 operation_client::abort(client, id).with_context(|| format!("{error:#}; aborting failed"))?;
                 return Err(
@@ -401,7 +417,7 @@ impl ToObjects {
         };
         let undeployed_after = Some(version - 1).filter(|_| operation.is_none());
         let begin = Begin { undeployed_after, operation, ..restore_partial::begin_request(backup, &names) };
-        let rows = restore_partial::bring(client, backup, &begin, &expected, rows_of);
+        let rows = restore_partial::restore_rows(client, backup, &begin, &expected, rows_of);
         let rows = rows.map_err(|error| match operation {
             Some(id) => self.explain_failure(client, id, error),
             None => error,
@@ -432,34 +448,36 @@ impl ToObjects {
     }
 }
 
-fn current(kept: &KeptWorkload) -> anyhow::Result<&WorkloadSpec> {
-    Ok(&kept.version(kept.current).context("the workload has no current version")?.spec)
+fn current_spec(saved: &SavedWorkload) -> anyhow::Result<&WorkloadSpec> {
+    Ok(&saved.version(saved.current).context("the workload has no current version")?.spec)
 }
 
-/// The bytes of these rows that count towards `state_bytes`. Idempotency records and feeds do not.
+/// Returns the bytes of these rows that count towards `state_bytes`. Idempotency records and feeds do not
+/// count.
 fn metered_bytes(rows: &[(Bytes, Bytes)]) -> u64 {
     let is_reply = |key: &Bytes| key.first().is_some_and(|kind| replies::KINDS.contains(kind));
-    let metered = rows.iter().filter(|(key, _)| !is_reply(key) && !is_of_feed(key));
+    let metered = rows.iter().filter(|(key, _)| !is_reply(key) && !is_feed_row(key));
     metered.map(|(key, value)| (key.len() + value.len()) as u64).sum()
 }
 
-fn give(workload: &str, rows: Vec<(Bytes, Bytes)>, take: &mut Take<'_>) -> anyhow::Result<()> {
-    rows.into_iter().try_for_each(|(key, value)| take(StateRow::of(workload, &key, value)))
+fn emit_rows(workload: &str, rows: Vec<(Bytes, Bytes)>, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
+    rows.into_iter().try_for_each(|(key, value)| sink(StateRow::new(workload, &key, value)))
 }
 
-impl Owners<'_> {
-    /// The object of a value on a shard. Nothing is guessed: exactly one key has to fit.
-    fn of(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
+impl RowMapper<'_> {
+    /// Returns the key of the object that a row on `shard` belongs to. Exactly one key must match.
+    fn object_key(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
         let (bucket, name) = split(row).context("the row is not a state value")?;
         let by_bucket =
-            bucket.iter().flat_map(|bucket| self.asked.bucket.iter().flat_map(|one| one.keys(bucket)));
+            bucket.iter().flat_map(|bucket| self.args.bucket.iter().flat_map(|one| one.keys(bucket)));
         let mut keys: BTreeSet<&str> = by_bucket.collect();
         if keys.is_empty() {
-            keys.extend(self.asked.row.iter().flat_map(|pattern| pattern.keys(name)));
+            keys.extend(self.args.row.iter().flat_map(|pattern| pattern.keys(name)));
         }
-        let is_here = |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
-        keys.retain(|key| key.len() <= KEY_BYTES_MAX && is_here(key));
-        let shown = || {
+        let is_on_shard =
+            |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
+        keys.retain(|key| key.len() <= KEY_BYTES_MAX && is_on_shard(key));
+        let describe_row = || {
             let bucket = bucket.map(|bucket| format!(" in bucket {:?}", String::from_utf8_lossy(bucket)));
             format!("row {:?}{}", String::from_utf8_lossy(name), bucket.unwrap_or_default())
         };
@@ -467,10 +485,10 @@ impl Owners<'_> {
             [key] => Ok(key.to_owned()),
             [] => bail!(
                 "no pattern maps {} to a key on its shard; add a --row or --bucket pattern for it",
-                shown()
+                describe_row()
             ),
             ref keys => {
-                bail!("{} matches several keys ({keys:?}); use patterns that match only one", shown())
+                bail!("{} matches several keys ({keys:?}); use patterns that match only one", describe_row())
             }
         }
     }

@@ -1,16 +1,16 @@
-//! `shardloom token`: leave to join, and leave to use the API.
+//! `shardloom token`: manages join tokens and API tokens.
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 use shardloom_api::access::{self, AccessToken, Bounds, NewAccessToken, NewJoinToken};
-use shardloom_control::{TokenRole, Workloads};
+use shardloom_control::{TokenRole, WorkloadPattern};
 
-use super::client::QUICK;
+use super::client::SHORT_TIMEOUT;
 use super::global::Global;
 use super::lifetime::Lifetime;
-use super::output::say;
+use super::output::print_stderr;
 use super::table::{Align, Table};
 
 /// Manage join tokens and API tokens.
@@ -24,11 +24,11 @@ use super::table::{Align, Table};
   shardloom token revoke ci")]
 pub struct Token {
     #[command(subcommand)]
-    action: Action,
+    action: TokenAction,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum TokenAction {
     /// Create a join token or an API token.
     ///
     /// Without `--role`, creates a single-use join token. It admits one node and must be used before it
@@ -64,7 +64,7 @@ enum Action {
         /// A trailing `*` matches a name prefix, as in `preview-*`. A restricted token has no access to the
         /// rest of the cluster. By default, a token applies to the whole cluster.
         #[arg(long, requires = "role", conflicts_with = "data", value_name = "NAME")]
-        workload: Vec<Workloads>,
+        workload: Vec<WorkloadPattern>,
         /// Create the token offline, in the data directory of a stopped node.
         ///
         /// The token becomes valid when the node restarts. Use this if all admin tokens are lost.
@@ -86,23 +86,22 @@ enum Action {
     },
 }
 
-/// A token that a node is to make at its next start.
+/// A token that a stopped node will create at its next start.
 #[derive(Debug)]
-pub struct LeftBehind<'a> {
+pub struct OfflineToken<'a> {
     /// The node's data directory.
     pub data: &'a Path,
-    /// The name of the token.
     pub name: &'a str,
-    /// What its holder may do.
     pub role: TokenRole,
 }
 
 impl Token {
-    /// What is to be left in the data directory of a node that is stopped, if that is wanted: only the node's own build can do it.
-    pub fn left_behind(&self) -> Option<LeftBehind<'_>> {
+    /// Returns the token to store in a stopped node's data directory, if one was requested. Only the node
+    /// binary can store it.
+    pub fn offline_token(&self) -> Option<OfflineToken<'_>> {
         match &self.action {
-            Action::Create { role: Some(role), name: Some(name), data: Some(data), .. } => {
-                Some(LeftBehind { data, name, role: *role })
+            TokenAction::Create { role: Some(role), name: Some(name), data: Some(data), .. } => {
+                Some(OfflineToken { data, name, role: *role })
             }
             _ => None,
         }
@@ -111,27 +110,27 @@ impl Token {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
         let (json, token) = match self.action {
-            Action::Create { role: Some(role), name, workload, expires_in, .. } => {
-                let wanted = NewAccessToken {
+            TokenAction::Create { role: Some(role), name, workload, expires_in, .. } => {
+                let request = NewAccessToken {
                     name: name.unwrap_or_default(),
                     role: role.name().into(),
                     workloads: workload.into_iter().collect(),
-                    expires_in_s: expires_in.map(|life| life.s),
+                    expires_in_s: expires_in.map(|life| life.seconds),
                 };
-                let made = client.ask(&access::CREATE, "", &(), &wanted, QUICK)?;
-                (made.json, made.value.token)
+                let created = client.request(&access::CREATE, "", &(), &request, SHORT_TIMEOUT)?;
+                (created.json, created.value.token)
             }
-            Action::Create { expires_in, .. } => {
-                let wanted = NewJoinToken { expires_in_s: expires_in.map(|life| life.s) };
-                let made = client.ask(&access::JOIN_TOKEN, "", &(), &wanted, QUICK)?;
-                (made.json, made.value.token)
+            TokenAction::Create { expires_in, .. } => {
+                let request = NewJoinToken { expires_in_s: expires_in.map(|life| life.seconds) };
+                let created = client.request(&access::JOIN_TOKEN, "", &(), &request, SHORT_TIMEOUT)?;
+                (created.json, created.value.token)
             }
-            Action::List => {
+            TokenAction::List => {
                 let tokens = client.read(&access::LIST)?;
                 return global.output().print(&tokens.json, || table(tokens.value));
             }
-            Action::Revoke { name } => {
-                let revoked = client.read_of(&access::REVOKE, &name)?;
+            TokenAction::Revoke { name } => {
+                let revoked = client.read_resource(&access::REVOKE, &name)?;
                 return global.output().print(&revoked.json, || format!("revoked token {name}"));
             }
         };
@@ -139,13 +138,10 @@ impl Token {
     }
 }
 
-impl LeftBehind<'_> {
-    /// Prints the token's secret, once it was left there.
-    ///
-    /// # Errors
-    /// Standard output cannot be written.
+impl OfflineToken<'_> {
+    /// Prints the token's secret. Call this after the token has been stored.
     pub fn print(&self, global: &Global, secret: String) -> anyhow::Result<()> {
-        say("the token becomes valid when the node restarts");
+        print_stderr("the token becomes valid when the node restarts");
         let json = json!({ "name": self.name, "role": self.role.name(), "token": secret });
         global.output().print(&json, || secret)
     }
@@ -163,7 +159,7 @@ fn table(tokens: Vec<AccessToken>) -> String {
             name,
             role.to_string(),
             workloads,
-            since.shown(),
+            since.display(),
             expires_at.unwrap_or_else(|| "-".into()),
         ]);
     }

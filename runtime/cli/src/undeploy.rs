@@ -1,4 +1,4 @@
-//! `shardloom undeploy`: a workload goes.
+//! `shardloom undeploy`: removes a workload.
 
 use clap::Args;
 use indicatif::HumanBytes;
@@ -6,12 +6,12 @@ use shardloom_api::Code;
 use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
 use shardloom_api::{messages, timers};
 
-use super::client::{Client, ClientError, QUICK, SLOW};
+use super::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::global::Global;
 use super::operation_client;
-use super::question::{self, Reader};
+use super::prompt::{self, PromptMode};
 
-/// Messages and timers that are counted before they are deleted: one page of each list.
+/// Maximum number of messages and timers counted for the confirmation prompt, which is one page of each list.
 const LISTED_MAX: usize = 1_000;
 
 /// Remove a workload.
@@ -39,54 +39,56 @@ impl Undeploy {
         // The index keeps a delayed request from deleting what a later deploy or restore has created.
         let since = match self.delete_state.then(|| operation_client::list(&client)).transpose() {
             // A token that is limited to some workloads cannot read the index.
-            Err(ClientError::Refused { problem, .. }) if problem.is(Code::Forbidden) => None,
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::Forbidden) => None,
             list => list?.and_then(|list| list.index),
         };
-        if self.delete_state && Reader::of(self.yes) == Reader::Person {
-            question::go_on(&self.what_goes(&client)?)?;
+        if self.delete_state && PromptMode::detect(self.yes) == PromptMode::Interactive {
+            prompt::confirm(&self.describe_deletion(&client)?)?;
         }
         let query = UndeployQuery { delete_state: self.delete_state, since };
-        let gone = client.ask(&UNDEPLOY, &self.name, &query, &(), SLOW)?;
-        global.output().print(&gone.json, || match gone.value.rows_deleted {
+        let undeployed = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
+        global.output().print(&undeployed.json, || match undeployed.value.rows_deleted {
             Some(rows) => format!("undeployed {} and deleted {rows} row(s) of state", self.name),
             None => format!("undeployed {}; its state was kept", self.name),
         })
     }
 
-    /// What is deleted for good.
-    fn what_goes(&self, client: &Client) -> anyhow::Result<String> {
+    /// Describes what would be permanently deleted.
+    fn describe_deletion(&self, client: &Client) -> anyhow::Result<String> {
         let name = &self.name;
-        let kept = match client.read_of(&STATE, name) {
-            Ok(state) => kept(&state.value),
-            // An older node does not tell.
-            Err(ClientError::Refused { problem, .. }) if problem.is(Code::UnknownRoute) => {
+        let state_summary = match client.read_resource(&STATE, name) {
+            Ok(state) => format_state_size(&state.value),
+            // Older nodes do not report the size.
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
                 "all of its state".to_owned()
             }
             Err(error) => return Err(error.into()),
         };
-        let due = self.calls_to_come(client);
+        let due = self.describe_pending_calls(client);
         Ok(format!(
-            "This undeploys {name} and permanently deletes {kept}{due}. A deploy or rollback cannot \
+            "This undeploys {name} and permanently deletes {state_summary}{due}. A deploy or rollback cannot \
              recover the data."
         ))
     }
 
-    /// The messages and timers that go with the state. Where nobody tells of them, nothing is said.
-    fn calls_to_come(&self, client: &Client) -> String {
-        let messages = |given_up| {
-            let query = messages::ListQuery { given_up, limit: Some(LISTED_MAX), ..Default::default() };
-            let found = client.ask(&messages::LIST, &self.name, &query, &(), QUICK).ok();
+    /// Describes the messages and timers that would be deleted with the state. Omits any that cannot be
+    /// listed.
+    fn describe_pending_calls(&self, client: &Client) -> String {
+        let messages = |dead_letters| {
+            let query =
+                messages::ListQuery { given_up: dead_letters, limit: Some(LISTED_MAX), ..Default::default() };
+            let found = client.request(&messages::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
             found.map_or((0, false), |found| (found.value.messages.len(), found.value.more))
         };
-        let ((waiting, more), (given_up, more_given_up)) = (messages(false), messages(true));
+        let ((waiting, more), (dead_letters, more_dead_letters)) = (messages(false), messages(true));
         let query = timers::ListQuery { limit: Some(LISTED_MAX), ..Default::default() };
-        let timers = client.ask(&timers::LIST, &self.name, &query, &(), QUICK).ok();
+        let timers = client.request(&timers::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
         let timers = timers.map_or((0, false), |found| (found.value.timers.len(), found.value.more));
-        let said = |what, (count, more): (usize, bool)| {
+        let describe = |what, (count, more): (usize, bool)| {
             (count > 0).then(|| format!("{count}{} {what}", if more { " or more" } else { "" }))
         };
-        let messages = said("message(s)", (waiting + given_up, more || more_given_up));
-        match (messages, said("timer(s)", timers)) {
+        let messages = describe("message(s)", (waiting + dead_letters, more || more_dead_letters));
+        match (messages, describe("timer(s)", timers)) {
             (Some(messages), Some(timers)) => format!(", including {messages} and {timers}"),
             (Some(some), None) | (None, Some(some)) => format!(", including {some}"),
             (None, None) => String::new(),
@@ -94,8 +96,8 @@ impl Undeploy {
     }
 }
 
-/// How much a workload keeps.
-fn kept(state: &State) -> String {
+/// Formats the size of a workload's state.
+fn format_state_size(state: &State) -> String {
     let State { bytes, shards, unknown_shards, .. } = state;
     let unknown = match unknown_shards {
         0 => String::new(),
@@ -109,9 +111,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_how_much_goes() {
+    fn formats_state_size() {
         let state = |unknown_shards| State { name: String::new(), bytes: 3 << 20, shards: 7, unknown_shards };
-        assert_eq!(kept(&state(0)), "3.00 MiB of state on 7 shard(s)");
-        assert!(kept(&state(2)).contains("on 2 shard(s) that did not respond"));
+        assert_eq!(format_state_size(&state(0)), "3.00 MiB of state on 7 shard(s)");
+        assert!(format_state_size(&state(2)).contains("on 2 shard(s) that did not respond"));
     }
 }

@@ -1,4 +1,4 @@
-//! No command waits in silence: what takes longer than a moment is told on standard error, with what holds it up.
+//! Reports slow waits, and their causes, on stderr, so that no command hangs silently.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -9,70 +9,75 @@ use indicatif::WeakProgressBar;
 
 use super::bars;
 
-/// How long a wait may be silent before somebody looks for what holds it up.
-const SILENCE_MAX: Duration = Duration::from_millis(900);
-/// How long that may take at first: within two seconds something is said.
-const LOOK_MAX: Duration = Duration::from_millis(800);
-/// How long it may take after that, when something was said.
-const LONG_LOOK_MAX: Duration = Duration::from_secs(5);
-/// After how long a wait that goes on is told again; each time takes twice as long as the one before.
-const AGAIN_MIN: Duration = Duration::from_secs(10);
-/// The longest such pause.
-const AGAIN_MAX: Duration = Duration::from_secs(60);
+/// How long a wait lasts before its cause is first diagnosed.
+const REPORT_DELAY: Duration = Duration::from_millis(900);
+/// Timeout for the first diagnosis, so that the first message appears within two seconds.
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(800);
+/// Timeout for later diagnoses.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Initial interval between repeated reports. It doubles each time.
+const REPEAT_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const REPEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Whether a request is held up by trouble of the cluster: what it was to do is not being done then.
-static IN_TROUBLE: AtomicBool = AtomicBool::new(false);
+/// Whether a cluster problem is blocking a request. If so, progress messages would be misleading.
+static IS_BLOCKED: AtomicBool = AtomicBool::new(false);
 
-/// What is known of a wait.
-pub(super) enum Told {
-    /// Somebody else tells of it.
-    Nothing,
-    /// What is waited for.
+/// The diagnosis of a wait.
+pub(super) enum WaitReason {
+    /// Another reporter covers this wait.
+    Suppressed,
+    /// The thing being waited for.
     Cause(String),
-    /// What is wrong with the cluster.
-    Trouble(String),
-    /// What there was no time to look at: it is looked at again, at leisure.
+    /// A problem with the cluster.
+    ClusterProblem(String),
+    /// A guess, because the diagnosis timed out. It is repeated with a longer timeout.
     Guess(String),
 }
 
-/// Something that is waited for, until this is dropped.
-pub(super) struct Wait {
-    _goes_on: SyncSender<()>,
+/// Reports a wait on stderr until dropped.
+pub(super) struct WaitReporter {
+    _alive: SyncSender<()>,
 }
 
-impl Wait {
-    /// Begins to wait for something that has these words.
-    pub(super) fn of(words: impl Into<String>) -> Self {
-        let words = words.into();
-        Self::begin(move |_| Told::Cause(words.clone()))
+impl WaitReporter {
+    /// Starts a wait with a fixed description.
+    pub(super) fn new(message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self::with_diagnosis(move |_| WaitReason::Cause(message.clone()))
     }
 
-    /// Begins to wait. `told` says for what, within the time that it is given.
-    pub(super) fn begin(mut told: impl FnMut(Duration) -> Told + Send + 'static) -> Self {
-        let (goes_on, ended) = sync_channel(1);
-        let told = move |look_max| {
-            let told = told(look_max);
-            IN_TROUBLE.store(matches!(told, Told::Trouble(_)), Ordering::Relaxed);
-            told
+    /// Starts a wait. `diagnose` returns the reason for it within the given timeout.
+    pub(super) fn with_diagnosis(mut reason: impl FnMut(Duration) -> WaitReason + Send + 'static) -> Self {
+        let (alive, ended) = sync_channel(1);
+        let reason = move |probe_timeout| {
+            let reason = reason(probe_timeout);
+            IS_BLOCKED.store(matches!(reason, WaitReason::ClusterProblem(_)), Ordering::Relaxed);
+            reason
         };
-        tell(SILENCE_MAX, move |pause| ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout), told);
-        Self { _goes_on: goes_on }
+        spawn_reporter(
+            REPORT_DELAY,
+            move |pause| ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout),
+            reason,
+        );
+        Self { _alive: alive }
     }
 }
 
-/// Tells of a bar that nobody sees, until it has ended; what holds up the request below it is told first.
-pub(super) fn tell_of(bar: WeakProgressBar) {
-    let seen = bar.clone();
+/// Reports the progress of a hidden bar until it finishes. A problem that blocks the underlying request takes
+/// precedence.
+pub(super) fn report_hidden_bar(bar: WeakProgressBar) {
+    let watched = bar.clone();
     let is_over = move |pause| {
         thread::sleep(pause);
-        bars::lives(&bar).is_none()
+        bars::upgrade_if_active(&bar).is_none()
     };
-    tell(SILENCE_MAX + LOOK_MAX, is_over, move |_| {
-        let Some(bar) = bars::lives(&seen).filter(|_| !IN_TROUBLE.load(Ordering::Relaxed)) else {
-            return Told::Nothing;
+    spawn_reporter(REPORT_DELAY + FIRST_PROBE_TIMEOUT, is_over, move |_| {
+        let Some(bar) = bars::upgrade_if_active(&watched).filter(|_| !IS_BLOCKED.load(Ordering::Relaxed))
+        else {
+            return WaitReason::Suppressed;
         };
         let (what, done) = (bar.message(), bar.position());
-        Told::Cause(match bar.length() {
+        WaitReason::Cause(match bar.length() {
             Some(all) if done == all => format!("{what}, {all} of {all}; awaiting the response"),
             Some(all) => format!("{what}, {done} of {all}"),
             None => what,
@@ -80,36 +85,40 @@ pub(super) fn tell_of(bar: WeakProgressBar) {
     });
 }
 
-/// Says what is waited for, after `first`, until `is_over`, which waits for so long at most.
-fn tell(
+/// Spawns a thread that reports a wait, starting after `first`. `is_over` blocks for at most the given time,
+/// and returns whether the wait has ended.
+fn spawn_reporter(
     first: Duration,
     is_over: impl Fn(Duration) -> bool + Send + 'static,
-    mut told: impl FnMut(Duration) -> Told + Send + 'static,
+    mut reason: impl FnMut(Duration) -> WaitReason + Send + 'static,
 ) {
-    let tell = move || {
-        let (begun, mut pause, mut look_max) = (Instant::now(), first, LOOK_MAX);
-        let mut again = AGAIN_MIN;
+    let report = move || {
+        let (started, mut pause, mut probe_timeout) = (Instant::now(), first, FIRST_PROBE_TIMEOUT);
+        let mut interval = REPEAT_INTERVAL_MIN;
         while !is_over(pause) {
-            let told = told(look_max);
-            // It may have ended while somebody looked.
+            let reason = reason(probe_timeout);
+            // The wait may have ended during the diagnosis.
             if is_over(Duration::ZERO) {
                 return;
             }
-            pause = match &told {
-                Told::Guess(_) if look_max == LOOK_MAX => SILENCE_MAX,
+            pause = match &reason {
+                WaitReason::Guess(_) if probe_timeout == FIRST_PROBE_TIMEOUT => REPORT_DELAY,
                 _ => {
-                    let pause = again;
-                    again = (2 * again).min(AGAIN_MAX);
+                    let pause = interval;
+                    interval = (2 * interval).min(REPEAT_INTERVAL_MAX);
                     pause
                 }
             };
-            look_max = LONG_LOOK_MAX;
-            if let Told::Cause(words) | Told::Trouble(words) | Told::Guess(words) = told {
-                let seconds = begun.elapsed().as_secs_f64().ceil();
-                bars::say_above(format!("shardloom: waiting for {seconds} s: {words}"));
+            probe_timeout = PROBE_TIMEOUT;
+            if let WaitReason::Cause(message)
+            | WaitReason::ClusterProblem(message)
+            | WaitReason::Guess(message) = reason
+            {
+                let seconds = started.elapsed().as_secs_f64().ceil();
+                bars::print_above(format!("shardloom: waiting for {seconds} s: {message}"));
             }
         }
     };
-    // Without a thread for it the wait is silent, and no longer than otherwise.
-    let _ = thread::Builder::new().name("waiting".into()).spawn(tell);
+    // If the thread cannot be spawned, the wait is merely not reported.
+    let _ = thread::Builder::new().name("waiting".into()).spawn(report);
 }

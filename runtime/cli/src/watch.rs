@@ -1,4 +1,4 @@
-//! `shardloom dev --watch`: builds and deploys a directory, and does so again whenever its source changes.
+//! `shardloom dev --watch`: builds and deploys a project whenever its source changes.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
@@ -7,75 +7,78 @@ use shardloom_api::Code;
 
 use super::build::build;
 use super::client::{Client, ClientError};
-use super::deploy::{deploy, told};
+use super::deploy::{deploy, format_result};
 use super::differences;
 use super::output;
 use super::project::Project;
 use super::source::files;
 
-/// The first pause before a deploy that failed is tried again: an election takes about that long.
-const AGAIN_MIN: Duration = Duration::from_secs(1);
-/// The longest one: whoever waits for a cluster to come back looks at it meanwhile.
-const AGAIN_MAX: Duration = Duration::from_secs(15);
+/// Initial delay before retrying a failed deploy. An election takes about this long.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+/// Maximum delay, kept short because the user is watching for the cluster to come back.
+const BACKOFF_MAX: Duration = Duration::from_secs(15);
 
-/// A directory that is watched.
-pub struct Watch {
+/// Watches a project directory.
+pub struct ProjectWatcher {
     directory: PathBuf,
-    /// The source as it was last built.
-    built: Option<Source>,
-    /// What was built is not deployed yet, for a reason that may pass.
-    again: Option<Again>,
+    /// Fingerprint of the source at the last build.
+    built: Option<SourceFingerprint>,
+    /// Set if deploying the last build failed with a transient error.
+    retry: Option<DeployRetry>,
 }
 
-/// A deploy that is to be tried again.
+/// A failed deploy that will be retried.
 #[derive(Debug, PartialEq, Eq)]
-struct Again {
+struct DeployRetry {
     at: Instant,
     pause: Duration,
     component: PathBuf,
-    /// Why it failed, as it was said: the same is not said each time.
-    said: String,
+    /// The last error printed, used to suppress repeats.
+    last_error: String,
 }
 
-impl Again {
-    /// After a deploy that failed, and the pause that was before it.
-    fn after(before: Option<&Again>, now: Instant, component: &Path, said: String) -> Again {
-        let pause = before.map_or(AGAIN_MIN, |before| (before.pause * 2).min(AGAIN_MAX));
-        Again { at: now + pause, pause, component: component.to_owned(), said }
+impl DeployRetry {
+    /// Schedules a retry, doubling the delay of `before`.
+    fn schedule(
+        before: Option<&DeployRetry>,
+        now: Instant,
+        component: &Path,
+        message: String,
+    ) -> DeployRetry {
+        let pause = before.map_or(BACKOFF_MIN, |before| (before.pause * 2).min(BACKOFF_MAX));
+        DeployRetry { at: now + pause, pause, component: component.to_owned(), last_error: message }
     }
 }
 
-/// What tells one state of the source from another.
+/// Summary of the source files, used to detect changes.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Source {
+struct SourceFingerprint {
     files: u64,
     bytes: u64,
     newest: Option<SystemTime>,
 }
 
-impl Watch {
-    /// Watches a directory that `shardloom new` made, or one like it.
-    ///
-    /// # Errors
-    /// If it is none.
-    pub fn new(directory: PathBuf) -> anyhow::Result<Watch> {
+impl ProjectWatcher {
+    /// Creates a watcher. Fails if `directory` is not a project.
+    pub fn new(directory: PathBuf) -> anyhow::Result<ProjectWatcher> {
         Project::open(&directory)?;
-        Ok(Watch { directory, built: None, again: None })
+        Ok(ProjectWatcher { directory, built: None, retry: None })
     }
 
-    /// Builds and deploys the source if it is another than last time, and prints how that went. What does not build or is not taken
-    /// leaves the version before in its place. What the cluster could not take just now is deployed again, until it is or the source changes.
-    pub fn look(&mut self, client: &Client) {
-        let now = source(&self.directory);
+    /// Builds and deploys the source if it has changed, and prints the result. If the build fails or the
+    /// deploy is rejected, the previous version keeps running. A transient deploy failure is retried until it
+    /// succeeds or the source changes.
+    pub fn poll(&mut self, client: &Client) {
+        let now = fingerprint(&self.directory);
         if self.built.as_ref() != Some(&now) {
             self.built = Some(now);
-            self.again = None;
+            self.retry = None;
             match self.build() {
                 Ok(component) => self.deploy(client, &component, None),
-                Err(error) => self.complain(&format!("{error:#}")),
+                Err(error) => self.print_error(&format!("{error:#}")),
             }
-        } else if let Some(again) = self.again.take_if(|again| again.at <= Instant::now()) {
-            self.deploy(client, &again.component, Some(&again));
+        } else if let Some(retry) = self.retry.take_if(|retry| retry.at <= Instant::now()) {
+            self.deploy(client, &retry.component, Some(&retry));
         }
     }
 
@@ -83,51 +86,51 @@ impl Watch {
         build(&self.directory, &Project::open(&self.directory)?)
     }
 
-    fn deploy(&mut self, client: &Client, component: &Path, before: Option<&Again>) {
-        let Err(error) = self.bring(client, component) else { return };
-        let said = format!("{error:#}");
-        let new = before.is_none_or(|before| before.said != said);
-        if may_pass(&error) {
+    fn deploy(&mut self, client: &Client, component: &Path, before: Option<&DeployRetry>) {
+        let Err(error) = self.try_deploy(client, component) else { return };
+        let message = format!("{error:#}");
+        let new = before.is_none_or(|before| before.last_error != message);
+        if is_transient(&error) {
             if new {
-                self.complain(&format!("{said}; retrying until the deploy succeeds"));
+                self.print_error(&format!("{message}; retrying until the deploy succeeds"));
             }
-            self.again = Some(Again::after(before, Instant::now(), component, said));
+            self.retry = Some(DeployRetry::schedule(before, Instant::now(), component, message));
         } else if new {
-            self.complain(&said);
+            self.print_error(&message);
         }
     }
 
-    fn bring(&self, client: &Client, component: &Path) -> anyhow::Result<()> {
+    fn try_deploy(&self, client: &Client, component: &Path) -> anyhow::Result<()> {
         let project = Project::open(&self.directory)?;
         let deployed = deploy(client, &project.name, component, project.deploy, Ok)?.value;
-        output::show(told(&deployed));
-        differences::say(&deployed);
+        output::print_stdout(format_result(&deployed));
+        differences::print(&deployed);
         Ok(())
     }
 
-    fn complain(&self, words: &str) {
-        output::say(format!("{}: {words}", self.directory.display()));
+    fn print_error(&self, message: &str) {
+        output::print_stderr(format!("{}: {message}", self.directory.display()));
     }
 }
 
-/// Whether the same deploy may well succeed a little later: what the cluster says of the component itself stays true.
-fn may_pass(error: &anyhow::Error) -> bool {
+/// Returns whether retrying the same deploy may succeed. A rejection of the component itself is permanent.
+fn is_transient(error: &anyhow::Error) -> bool {
     match error.chain().find_map(|cause| cause.downcast_ref::<ClientError>()) {
         Some(ClientError::Unreachable { .. } | ClientError::Lost { .. }) => true,
-        Some(ClientError::Refused { problem, .. }) => {
+        Some(ClientError::Rejected { problem, .. }) => {
             problem.retryable || problem.status >= 500 || problem.is(Code::DeployConflict)
         }
         _ => false,
     }
 }
 
-/// The source as it is now. Files that come and go meanwhile are seen the next time.
-fn source(directory: &Path) -> Source {
-    let mut found = Source::default();
+/// Fingerprints the source. Files that change concurrently are picked up by the next poll.
+fn fingerprint(directory: &Path) -> SourceFingerprint {
+    let mut found = SourceFingerprint::default();
     for file in files(directory) {
         found.files += 1;
-        found.bytes += file.about.len();
-        found.newest = found.newest.max(file.about.modified().ok());
+        found.bytes += file.metadata.len();
+        found.newest = found.newest.max(file.metadata.modified().ok());
     }
     found
 }
@@ -143,7 +146,7 @@ mod tests {
     use shardloom_api::Problem;
 
     #[test]
-    fn a_change_of_the_source_is_seen_and_one_of_what_is_built_is_not() {
+    fn fingerprint_ignores_build_output() {
         let directory = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = directory.path().join(path);
@@ -151,37 +154,37 @@ mod tests {
             fs::write(path, text).unwrap();
         };
         write("src/lib.rs", "one");
-        let before = source(directory.path());
+        let before = fingerprint(directory.path());
         write("target/release/out", "built");
         write("greeter.wasm", "built");
         write(".git/index", "other");
-        assert_eq!(source(directory.path()), before);
+        assert_eq!(fingerprint(directory.path()), before);
         write("src/lib.rs", "other");
-        let changed = source(directory.path());
+        let changed = fingerprint(directory.path());
         assert_ne!(changed, before);
         write("src/more.rs", "");
-        assert_ne!(source(directory.path()), changed);
+        assert_ne!(fingerprint(directory.path()), changed);
     }
 
     #[test]
-    fn a_deploy_is_tried_again_after_pauses_that_grow() {
+    fn retry_backs_off() {
         let now = Instant::now();
-        let mut again = Again::after(None, now, Path::new("g.wasm"), "why".into());
-        assert_eq!(again.at, now + AGAIN_MIN);
+        let mut retry = DeployRetry::schedule(None, now, Path::new("g.wasm"), "why".into());
+        assert_eq!(retry.at, now + BACKOFF_MIN);
         for _ in 0..10 {
-            let next = Again::after(Some(&again), now, Path::new("g.wasm"), "why".into());
-            assert!(next.pause > again.pause || next.pause == AGAIN_MAX);
-            again = next;
+            let next = DeployRetry::schedule(Some(&retry), now, Path::new("g.wasm"), "why".into());
+            assert!(next.pause > retry.pause || next.pause == BACKOFF_MAX);
+            retry = next;
         }
-        assert_eq!(again.pause, AGAIN_MAX);
+        assert_eq!(retry.pause, BACKOFF_MAX);
     }
 
-    /// Answers so many requests, one a connection, in this order; says what was asked for.
-    fn serve(answers: Vec<(u16, &'static str)>) -> (String, JoinHandle<Vec<String>>) {
+    /// Serves these responses in order, one per connection. The thread returns the requested resources.
+    fn serve(responses: Vec<(u16, &'static str)>) -> (String, JoinHandle<Vec<String>>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = format!("http://{}", listener.local_addr().unwrap());
-        let asked = std::thread::spawn(move || {
-            let answer = |(status, body): (u16, &str)| {
+        let requests = std::thread::spawn(move || {
+            let respond = |(status, body): (u16, &str)| {
                 let mut stream = BufReader::new(listener.accept().unwrap().0);
                 let lines = stream.by_ref().lines().map(Result::unwrap);
                 let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
@@ -197,47 +200,48 @@ mod tests {
                 .unwrap();
                 head[0].split("/").nth(2).unwrap().to_owned()
             };
-            answers.into_iter().map(answer).collect()
+            responses.into_iter().map(respond).collect()
         });
-        (server, asked)
+        (server, requests)
     }
 
     #[test]
-    fn a_deploy_that_the_cluster_could_not_take_is_tried_again_without_a_change_of_the_source() {
-        const NOT_NOW: &str =
+    fn retries_transient_failure_without_rebuild() {
+        const NO_LEADER: &str =
             r#"{"code": "no-leader", "detail": "nobody leads", "executed": "no", "retryable": true}"#;
-        const TAKEN: &str =
+        const DEPLOYED: &str =
             r#"{"name": "g", "version": 1, "component": "", "config": {}, "confirmed_by": ["a"]}"#;
         let directory = tempfile::tempdir().unwrap();
         let component = directory.path().join("g.wasm");
         fs::write(directory.path().join("shardloom.toml"), "name = \"g\"\nlanguage = \"rust\"\n").unwrap();
         fs::write(&component, "built").unwrap();
-        let (server, asked) = serve(vec![(200, "{}"), (503, NOT_NOW), (200, "{}"), (200, TAKEN)]);
+        let (server, requests) = serve(vec![(200, "{}"), (503, NO_LEADER), (200, "{}"), (200, DEPLOYED)]);
         let client = Client::open(&[server], Some("token".into()), None).unwrap();
 
-        let mut watch = Watch::new(directory.path().to_owned()).unwrap();
-        watch.built = Some(source(directory.path()));
+        let mut watch = ProjectWatcher::new(directory.path().to_owned()).unwrap();
+        watch.built = Some(fingerprint(directory.path()));
         watch.deploy(&client, &component, None);
-        let again = watch.again.as_mut().expect("it is to be tried again");
-        assert!(again.said.contains("nobody leads"), "{}", again.said);
-        // As if the pause were over.
-        again.at = Instant::now();
-        watch.look(&client);
-        assert_eq!(watch.again, None);
-        watch.look(&client);
-        assert_eq!(asked.join().unwrap(), ["components", "workloads", "components", "workloads"]);
+        let retry = watch.retry.as_mut().expect("it is to be tried again");
+        assert!(retry.last_error.contains("nobody leads"), "{}", retry.last_error);
+        // Skip the backoff.
+        retry.at = Instant::now();
+        watch.poll(&client);
+        assert_eq!(watch.retry, None);
+        watch.poll(&client);
+        assert_eq!(requests.join().unwrap(), ["components", "workloads", "components", "workloads"]);
     }
 
     #[test]
-    fn what_the_cluster_says_of_the_component_is_not_asked_again() {
-        let refused = |status, code: &str| {
+    fn component_rejection_is_permanent() {
+        let rejected = |status, code: &str| {
             let problem = Problem { status, code: code.into(), ..Problem::default() };
-            anyhow::Error::from(ClientError::Refused { problem: Box::new(problem), hint: "" }).context("file")
+            anyhow::Error::from(ClientError::Rejected { problem: Box::new(problem), hint: "" })
+                .context("file")
         };
-        assert!(may_pass(&refused(503, "not-confirmed")));
-        assert!(may_pass(&refused(409, "deploy-conflict")));
-        assert!(!may_pass(&refused(400, "bad-request")));
-        assert!(may_pass(&ClientError::Unreachable { tried: String::new(), hint: "" }.into()));
-        assert!(!may_pass(&anyhow::anyhow!("no such file")));
+        assert!(is_transient(&rejected(503, "not-confirmed")));
+        assert!(is_transient(&rejected(409, "deploy-conflict")));
+        assert!(!is_transient(&rejected(400, "bad-request")));
+        assert!(is_transient(&ClientError::Unreachable { tried: String::new(), hint: "" }.into()));
+        assert!(!is_transient(&anyhow::anyhow!("no such file")));
     }
 }

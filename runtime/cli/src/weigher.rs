@@ -1,18 +1,18 @@
-//! `shardloom weigher`: what says how heavy shards are.
+//! `shardloom weigher`: manages the function that computes shard weights.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::client::{Client, SLOW};
+use super::client::{Client, LONG_TIMEOUT};
 use super::deploy::upload;
 use super::global::Global;
 use super::table::{Align, Table};
 use shardloom_api::components::UploadQuery;
 use shardloom_api::weigher::{self, BuiltInWeigher, Run, RunQuery, Weights};
 
-/// Shards that a dry run shows for people, those that change most; programs get all.
-const SHOWN_MAX: usize = 20;
+/// Maximum number of shards in a dry run's text output, largest change first. JSON output lists all.
+const LISTED_MAX: usize = 20;
 
 /// Manage the weigher that estimates shard load.
 ///
@@ -23,11 +23,11 @@ const SHOWN_MAX: usize = 20;
   shardloom weigher set --built-in by-load")]
 pub struct Weigher {
     #[command(subcommand)]
-    action: Action,
+    action: WeigherAction,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum WeigherAction {
     /// Set the weigher.
     ///
     /// The weigher runs immediately, and then every 30 seconds.
@@ -36,7 +36,7 @@ enum Action {
   shardloom weigher set --built-in by-load")]
     Set {
         #[command(flatten)]
-        choice: Choice,
+        choice: WeigherArgs,
     },
     /// Remove the weigher, so that all shards have equal weight.
     #[command(after_help = "Example:
@@ -58,13 +58,13 @@ enum Action {
         #[arg(long = "dry-run", alias = "dry")]
         dry: bool,
         #[command(flatten)]
-        choice: Choice,
+        choice: WeigherArgs,
     },
 }
 
 /// A weigher component or the name of a built-in weigher.
 #[derive(Args)]
-struct Choice {
+struct WeigherArgs {
     /// Weigher component file.
     file: Option<PathBuf>,
     /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and busy time).
@@ -72,9 +72,9 @@ struct Choice {
     built_in: Option<BuiltInWeigher>,
 }
 
-impl Choice {
-    /// What the API takes.
-    fn uploaded(&self, client: &Client) -> anyhow::Result<weigher::Choice> {
+impl WeigherArgs {
+    /// Uploads the component, if any, and returns the choice in the API's form.
+    fn upload(&self, client: &Client) -> anyhow::Result<weigher::Choice> {
         let component =
             self.file.as_ref().map(|file| upload(client, file, &UploadQuery::default())).transpose()?;
         Ok(weigher::Choice { component, built_in: self.built_in })
@@ -86,52 +86,53 @@ impl Weigher {
         let client = global.client()?;
         let output = global.output();
         match self.action {
-            Action::Set { choice } => {
-                let choice = choice.uploaded(&client)?;
+            WeigherAction::Set { choice } => {
+                let choice = choice.upload(&client)?;
                 anyhow::ensure!(
                     choice != weigher::Choice::default(),
                     "specify a weigher component file, or --built-in uniform|by-load"
                 );
-                let run = client.ask(&weigher::SET, "", &(), &choice, SLOW)?;
-                output.print(&run.json, || outline(&run.value.weights))
+                let run = client.request(&weigher::SET, "", &(), &choice, LONG_TIMEOUT)?;
+                output.print(&run.json, || format_weights(&run.value.weights))
             }
-            Action::Unset => {
-                let done = client.ask(&weigher::UNSET, "", &(), &(), SLOW)?;
+            WeigherAction::Unset => {
+                let done = client.request(&weigher::UNSET, "", &(), &(), LONG_TIMEOUT)?;
                 output.print(&done.json, || "removed the weigher; all shards have equal weight".into())
             }
-            Action::Show => {
+            WeigherAction::Show => {
                 let weigher = client.read(&weigher::SHOW)?;
-                output.print(&weigher.json, || shown(weigher.value))
+                output.print(&weigher.json, || format_weigher(weigher.value))
             }
-            Action::Run { dry, choice } => {
-                let choice = choice.uploaded(&client)?;
+            WeigherAction::Run { dry, choice } => {
+                let choice = choice.upload(&client)?;
                 anyhow::ensure!(
                     dry || choice == weigher::Choice::default(),
                     "only a dry run can use a different weigher; add --dry-run, or use `shardloom weigher \
                      set`"
                 );
-                let run = client.ask(&weigher::RUN, "", &RunQuery { dry }, &choice, SLOW)?;
-                output
-                    .print(&run.json, || if dry { would_be(run.value) } else { outline(&run.value.weights) })
+                let run = client.request(&weigher::RUN, "", &RunQuery { dry }, &choice, LONG_TIMEOUT)?;
+                output.print(&run.json, || {
+                    if dry { format_dry_run(run.value) } else { format_weights(&run.value.weights) }
+                })
             }
         }
     }
 }
 
-fn outline(weights: &Weights) -> String {
+fn format_weights(weights: &Weights) -> String {
     format!("weights from {} to {}, {} total", weights.min, weights.max, weights.sum)
 }
 
-fn shown(weigher: weigher::Weigher) -> String {
+fn format_weigher(weigher: weigher::Weigher) -> String {
     let mut text = match (weigher.component, weigher.built_in) {
         (Some(component), _) => format!("component  {component}\n"),
         (None, Some(name)) => format!("built-in   {name}\n"),
         (None, None) => return "no weigher is set; all shards have equal weight".into(),
     };
-    let weights = weigher.weights.as_ref().map_or_else(|| "not yet set".to_owned(), outline);
+    let weights = weigher.weights.as_ref().map_or_else(|| "not yet set".to_owned(), format_weights);
     text.push_str(&format!("weights    {}\n", weights.trim_start_matches("weights ")));
     if let Some(run) = weigher.last_run {
-        text.push_str(&format!("updated    {}\n", run.shown()));
+        text.push_str(&format!("updated    {}\n", run.display()));
     }
     if let Some(alarm) = weigher.alarm {
         text.push_str(&format!("alarm      {alarm}; keeping the previous weights\n"));
@@ -139,10 +140,10 @@ fn shown(weigher: weigher::Weigher) -> String {
     text
 }
 
-/// What a dry run has found.
-fn would_be(run: Run) -> String {
+/// Formats the result of a dry run.
+fn format_dry_run(run: Run) -> String {
     let (mut changes, nodes) = run.found.map(|found| (found.changes, found.nodes)).unwrap_or_default();
-    let mut text = format!("dry run    {}; nothing was changed\n", outline(&run.weights));
+    let mut text = format!("dry run    {}; nothing was changed\n", format_weights(&run.weights));
     text.push_str(&format!("changes    {} shard(s)\n", changes.len()));
     if !changes.is_empty() {
         changes.sort_by_key(|change| std::cmp::Reverse(change.would_be.abs_diff(change.weight)));
@@ -156,8 +157,8 @@ fn would_be(run: Run) -> String {
             ("STATE BYTES", Align::Right),
             ("QUEUED", Align::Right),
         ]);
-        let more = changes.len().saturating_sub(SHOWN_MAX);
-        for change in changes.into_iter().take(SHOWN_MAX) {
+        let more = changes.len().saturating_sub(LISTED_MAX);
+        for change in changes.into_iter().take(LISTED_MAX) {
             table.row([
                 change.shard.to_string(),
                 change.owner.unwrap_or_default(),
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dry_run_shows_what_would_change_and_what_nodes_would_carry() {
+    fn dry_run_shows_proposed_weights() {
         let reply = json!({
             "weights": { "min": 1, "max": 90, "sum": 92 },
             "changes": [
@@ -199,7 +200,7 @@ mod tests {
             ],
             "nodes": [{ "node": "aa", "weight": 1, "would_be": 2 }, { "node": "bb", "weight": 1, "would_be": 90 }],
         });
-        let text = would_be(serde_json::from_value(reply).unwrap());
+        let text = format_dry_run(serde_json::from_value(reply).unwrap());
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "dry run    weights from 1 to 90, 92 total; nothing was changed");
         assert!(lines[4].trim_start().starts_with("7  bb") && lines[4].contains("80.0"), "{text}");
@@ -207,15 +208,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_names_the_weigher_and_its_alarm() {
+    fn show_includes_weigher_and_alarm() {
         let reply = json!({ "built_in": "by-load", "weights": { "min": 1, "max": 2, "sum": 3 }, "last_run": { "index": 9, "at": "2024-02-29T00:00:00.000Z" },
             "alarm": "the weigher trapped" });
-        let text = shown(serde_json::from_value(reply).unwrap());
+        let text = format_weigher(serde_json::from_value(reply).unwrap());
         assert_eq!(
             text,
             "built-in   by-load\nweights    from 1 to 2, 3 total\nupdated    \
              2024-02-29T00:00:00.000Z\nalarm      the weigher trapped; keeping the previous weights\n"
         );
-        assert_eq!(shown(weigher::Weigher::default()), "no weigher is set; all shards have equal weight");
+        assert_eq!(
+            format_weigher(weigher::Weigher::default()),
+            "no weigher is set; all shards have equal weight"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! `shardloom why`: why a shard is where it is.
+//! `shardloom why`: explains a shard's placement.
 
 use clap::Args;
 use shardloom_api::why::{Reason, WHY, Why as Reasons};
@@ -22,22 +22,22 @@ pub struct Why {
 
 impl Why {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let why = global.client()?.read_of(&WHY, &self.shard.to_string())?;
-        global.output().print(&why.json, || shown(&why.value))
+        let why = global.client()?.read_resource(&WHY, &self.shard.to_string())?;
+        global.output().print(&why.json, || format_placement(&why.value))
     }
 }
 
-fn shown(why: &Reasons) -> String {
+fn format_placement(why: &Reasons) -> String {
     let mut text = format!(
         "shard      {}, {}\nowner      {} since epoch {}\nweight     {}\nreplicas   {} of {} configured{}\n",
         why.shard,
         why.state,
-        who(&why.owner),
+        node_or_none(&why.owner),
         why.epoch,
         why.weight,
         why.replicas.len(),
         why.replicas_wanted,
-        away(why),
+        format_unreachable(why),
     );
     if let Some(reason) = &why.not_served {
         text.push_str(&format!("not served {reason}\n"));
@@ -46,9 +46,9 @@ fn shown(why: &Reasons) -> String {
         text.push_str(&format!(
             "pending    epoch {}: owner {}, replicas {}; {}\n",
             pending.epoch,
-            who(&pending.owner),
+            node_or_none(&pending.owner),
             pending.replicas.join(","),
-            reasons(&pending.reasons),
+            format_reasons(&pending.reasons),
         ));
     }
     let mut replicas = Table::new(&[
@@ -80,29 +80,29 @@ fn shown(why: &Reasons) -> String {
     ]);
     for change in &why.history {
         history.row([
-            change.entry.shown(),
+            change.entry.display(),
             change.epoch.to_string(),
-            who(&change.from).to_owned(),
-            who(&change.to).to_owned(),
+            node_or_none(&change.from).to_owned(),
+            node_or_none(&change.to).to_owned(),
             change.gained.join(","),
             change.lost.join(","),
-            reasons(&change.reasons),
+            format_reasons(&change.reasons),
         ]);
     }
     format!("{text}\n{replicas}\n{history}")
 }
 
-/// How many replicas do not answer, where some do not.
-fn away(why: &Reasons) -> String {
-    let away = why.replicas.iter().filter(|replica| !why.live_nodes.contains(&replica.node)).count();
-    if away == 0 { String::new() } else { format!(", {away} of them unreachable") }
+/// Formats the number of unreachable replicas, if there are any.
+fn format_unreachable(why: &Reasons) -> String {
+    let count = why.replicas.iter().filter(|replica| !why.live_nodes.contains(&replica.node)).count();
+    if count == 0 { String::new() } else { format!(", {count} of them unreachable") }
 }
 
-fn who(node: &Option<String>) -> &str {
+fn node_or_none(node: &Option<String>) -> &str {
     node.as_deref().unwrap_or("none")
 }
 
-fn reasons(reasons: &[Reason]) -> String {
+fn format_reasons(reasons: &[Reason]) -> String {
     reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join("; ")
 }
 
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_where_it_is_since_when_and_why() {
+    fn shows_placement_and_history() {
         let why = json!({
             "shard": 3, "state": "resharding", "owner": "a1", "epoch": 7, "weight": 2, "replicas_wanted": 3, "live_nodes": ["b2"],
             "not_served": "it is being handed over",
@@ -121,7 +121,7 @@ mod tests {
             "replicas": [{ "node": "a1", "owner": true, "state": "draining", "zone": "z", "capacity": 100, "weight_owned": 5 }],
             "history": [{ "index": 8, "at": "2024-02-29T00:00:00.000Z", "epoch": 7, "from": null, "to": "a1", "gained": ["a1"], "lost": [], "reasons": [{ "text": "it had no owner before" }] }],
         });
-        let text = shown(&serde_json::from_value(why).unwrap());
+        let text = format_placement(&serde_json::from_value(why).unwrap());
         for line in [
             "owner      a1 since epoch 7",
             "replicas   1 of 3 configured, 1 of them unreachable",

@@ -1,4 +1,4 @@
-//! `shardloom workloads`: what is deployed, and how the versions of one workload fare.
+//! `shardloom workloads`: lists deployed workloads, or the versions and statistics of one.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use shardloom_api::operations::{OperationSummary, OperationType};
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, Workload, WorkloadDetails};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, Setting, WorkloadSpec};
+use shardloom_protocol::workload::{BodyMode, DeploySetting, HttpSpec, InstanceReuse, WorkloadSpec};
 
 use super::client::Client;
 use super::global::Global;
@@ -15,11 +15,11 @@ use super::operations;
 use super::table::{Align, Table};
 use super::timeout::Timeout;
 
-/// How much of a digest a table shows.
-const DIGEST_SHOWN: usize = 12;
+/// Number of digest characters shown in tables.
+const DIGEST_PREFIX_CHARS: usize = 12;
 
-/// How many shards of a canary are named.
-const SHARDS_SHOWN: usize = 8;
+/// Maximum number of canary shards listed.
+const SHARDS_LISTED_MAX: usize = 8;
 
 /// List workloads, or the versions of one workload.
 ///
@@ -44,17 +44,19 @@ impl Workloads {
         match &self.name {
             None => {
                 let workloads = client.read(&LIST)?;
-                global.output().print(&workloads.json, || all(workloads.value) + &locks(&client))
+                global
+                    .output()
+                    .print(&workloads.json, || format_list(workloads.value) + &format_lock_lines(&client))
             }
             Some(name) => {
-                let workload = client.read_of(&SHOW, name)?;
-                global.output().print(&workload.json, || one(workload.value))
+                let workload = client.read_resource(&SHOW, name)?;
+                global.output().print(&workload.json, || format_details(workload.value))
             }
         }
     }
 }
 
-fn all(workloads: Vec<Workload>) -> String {
+fn format_list(workloads: Vec<Workload>) -> String {
     let mut table = Table::new(&[
         ("WORKLOAD", Align::Left),
         ("VERSION", Align::Right),
@@ -67,33 +69,34 @@ fn all(workloads: Vec<Workload>) -> String {
     ]);
     for workload in workloads {
         let spec = workload.spec;
-        let function = spec.shard_function.as_ref().map_or("built-in".into(), shortened);
+        let function = spec.shard_function.as_ref().map_or("built-in".into(), short_digest);
         let canary = workload.canary.map(|canary| format!("{} on {}", canary.version, canary.share));
         table.row([
             workload.name,
             workload.version.to_string(),
-            shortened(&spec.component),
+            short_digest(&spec.component),
             function,
-            spec.http.map_or_else(|| "-".to_owned(), |http| by_http(&http)),
+            spec.http.map_or_else(|| "-".to_owned(), |http| format_http(&http)),
             canary.unwrap_or_default(),
             workload.since.since_at.unwrap_or_default(),
-            settings(&spec.config),
+            format_config(&spec.config),
         ]);
     }
     table.to_string()
 }
 
-/// One line for each operation that has taken workloads out of service. They may be missing from the list.
-fn locks(client: &Client) -> String {
+/// Formats one line for each operation that has taken workloads out of service. Those workloads may be
+/// missing from the list.
+fn format_lock_lines(client: &Client) -> String {
     let operations = client.read(&STATUS).map(|status| status.value.operations).unwrap_or_default();
     let line = |operation: &OperationSummary| {
-        let (id, kind, names) = (operation.id, operation.kind, operations::locks(operation));
+        let (id, kind, names) = (operation.id, operation.kind, operations::format_locks(operation));
         format!("operation {id} ({kind}) locks {names}; run `shardloom operations` for details\n")
     };
     operations.iter().filter(|operation| operation.kind != OperationType::Backup).map(line).collect()
 }
 
-fn one(details: WorkloadDetails) -> String {
+fn format_details(details: WorkloadDetails) -> String {
     let WorkloadDetails { workload, counted_since, not_counted_on, shard_count, versions } = details;
     let mut table = Table::new(&[
         ("VERSION", Align::Right),
@@ -111,8 +114,8 @@ fn one(details: WorkloadDetails) -> String {
     let ms = |ms: Option<f64>| ms.map(|ms| format!("{ms:.1} ms")).unwrap_or_default();
     let has_errors = versions.iter().any(|version| version.errors > 0);
     for version in versions {
-        let runs = version.shards > 0;
-        let count = |count: u64| if runs { count.to_string() } else { String::new() };
+        let is_running = version.shards > 0;
+        let count = |count: u64| if is_running { count.to_string() } else { String::new() };
         table.row([
             version.version.to_string(),
             version.state.to_string(),
@@ -122,18 +125,18 @@ fn one(details: WorkloadDetails) -> String {
             version.error_rate.map(|rate| format!("{:.1}%", rate * 100.0)).unwrap_or_default(),
             ms(version.p50_ms),
             ms(version.p99_ms),
-            version.deployed.shown(),
-            shortened(&version.spec.component),
-            settings(&version.spec.config),
+            version.deployed.display(),
+            short_digest(&version.spec.component),
+            format_config(&version.spec.config),
         ]);
     }
     let (name, current) = (&workload.name, workload.version);
-    let since = workload.since.shown();
+    let since = workload.since.display();
     let mut text = format!("{name}: version {current}, current since {since}\n");
     if let Some(canary) = &workload.canary {
         let shards = canary.shards.as_deref().unwrap_or_default();
-        let named = shards.iter().take(SHARDS_SHOWN).map(u32::to_string).collect::<Vec<_>>().join(", ");
-        let more = if shards.len() > SHARDS_SHOWN { ", ..." } else { "" };
+        let named = shards.iter().take(SHARDS_LISTED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
+        let more = if shards.len() > SHARDS_LISTED_MAX { ", ..." } else { "" };
         text.push_str(&format!(
             "version {} is a canary on {}: {} of {} shards ({named}{more})\n",
             canary.version,
@@ -145,7 +148,7 @@ fn one(details: WorkloadDetails) -> String {
     if !workload.spec.state_scope.is_default() {
         text.push_str(&format!("uses object scope; run `shardloom objects {name}` to list its objects\n"));
     }
-    let flags = flags(&workload.spec);
+    let flags = deploy_flags(&workload.spec);
     if !flags.is_empty() {
         text.push_str(&format!("deployed with {}\n", flags.join(" ")));
     }
@@ -155,26 +158,26 @@ fn one(details: WorkloadDetails) -> String {
     if has_errors {
         text.push_str(&format!("for error details, run `shardloom logs {name} --level error`\n"));
     }
-    text.push_str(&format!("call statistics since {}", counted_since.shown()));
+    text.push_str(&format!("call statistics since {}", counted_since.display()));
     if !not_counted_on.is_empty() {
         text.push_str(&format!(", excluding {} (no response)", not_counted_on.join(", ")));
     }
     format!("{text}\n\n{table}")
 }
 
-fn shortened(digest: &Digest) -> String {
-    digest.to_string().chars().take(DIGEST_SHOWN).collect()
+fn short_digest(digest: &Digest) -> String {
+    digest.to_string().chars().take(DIGEST_PREFIX_CHARS).collect()
 }
 
-/// How callers reach it, and what it reaches itself: as a deploy would say it.
-fn flags(spec: &WorkloadSpec) -> Vec<String> {
+/// Returns the deploy flags that control how the workload is called and what it can reach.
+fn deploy_flags(spec: &WorkloadSpec) -> Vec<String> {
     let mut flags = Vec::new();
     if let Some(http) = &spec.http {
         flags.push(format!("--key-from {}", http.key_from));
     }
-    for Setting { flag, value, .. } in spec.settings() {
+    for DeploySetting { flag, value, .. } in spec.settings() {
         let value = match flag {
-            // These are about its state.
+            // These concern state, not access.
             "state-scope" | "read-only" => continue,
             "timeout" => value.parse().map_or(value, |ms| Timeout { ms }.to_string()),
             "callers" | "host" => value,
@@ -186,14 +189,14 @@ fn flags(spec: &WorkloadSpec) -> Vec<String> {
     flags
 }
 
-/// Where its requests' keys are, and what is not as it is by default.
-fn by_http(http: &HttpSpec) -> String {
-    let reuse = if http.reuse == Reuse::Always { ", reuse" } else { "" };
-    let bodies = if http.bodies == Bodies::Streamed { ", stream" } else { "" };
+/// Formats the key source and any non-default HTTP options.
+fn format_http(http: &HttpSpec) -> String {
+    let reuse = if http.reuse == InstanceReuse::Always { ", reuse" } else { "" };
+    let bodies = if http.bodies == BodyMode::Streamed { ", stream" } else { "" };
     format!("{}{reuse}{bodies}", http.key_from)
 }
 
-fn settings(config: &BTreeMap<String, String>) -> String {
+fn format_config(config: &BTreeMap<String, String>) -> String {
     config.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
 }
 
@@ -202,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_may_call_a_workload_is_told_as_its_deploy_said_it() {
+    fn flags_match_deploy_syntax() {
         let spec = WorkloadSpec {
             callers: "token".parse().unwrap(),
             key_limits: vec!["*/=100/s".parse().unwrap()],
@@ -212,9 +215,9 @@ mod tests {
             origins: ["*".parse().unwrap()].into(),
             ..WorkloadSpec::default()
         };
-        let words = "--callers token --key-limit '*/=100/s' --timeout 300ms --host shop.example --host-only 'release' \
+        let expected = "--callers token --key-limit '*/=100/s' --timeout 300ms --host shop.example --host-only 'release' \
                      --origin '*'";
-        assert_eq!(flags(&spec).join(" "), words);
-        assert!(flags(&WorkloadSpec::default()).is_empty());
+        assert_eq!(deploy_flags(&spec).join(" "), expected);
+        assert!(deploy_flags(&WorkloadSpec::default()).is_empty());
     }
 }

@@ -1,56 +1,56 @@
-//! Replicated writes: three nodes in one process, with real disks and QUIC over loopback.
+//! Benchmarks replicated writes on three nodes in one process, with real disks and QUIC over loopback.
 //!
-//! `cargo bench -p shardloom-cluster --bench writes -- [SECONDS]` prints writes per second, and how long they take, for some numbers of callers; then
-//! how long it takes until the others serve what a node owned that is killed.
+//! `cargo bench -p shardloom-cluster --bench writes -- [SECONDS]` prints write throughput and latency for
+//! several numbers of callers, then the failover time after a node is killed.
 
 #![allow(clippy::unwrap_used, reason = "a measurement that cannot go on has failed")]
 
 #[path = "../tests/it/ports.rs"]
 mod ports;
 #[allow(dead_code, reason = "the tests use more of it")]
-#[path = "../tests/it/world.rs"]
-mod world;
+#[path = "../tests/it/test_cluster.rs"]
+mod test_cluster;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::ServedState;
 use shardloom_sharding::ids::ShardId;
+use test_cluster::TestCluster;
 use tokio::task::JoinSet;
-use world::World;
 
 const SHARDS: u32 = 1024;
-/// Entries that each shard gets before the failover.
+/// Entries written to each shard before the failover.
 const ENTRIES: u32 = 100;
 
-/// Writes one value after another, each once the one before is committed; how long each took.
-async fn call(state: Arc<ServedState>, caller: u32, until: Instant) -> Vec<Duration> {
-    let (mut took, mut committed) = (Vec::new(), state.committed());
+/// Writes values sequentially, waiting for each to commit. Returns the latencies.
+async fn run_caller(state: Arc<ServedState>, caller: u32, until: Instant) -> Vec<Duration> {
+    let (mut latencies, mut committed) = (Vec::new(), state.committed());
     let value = "v".repeat(128);
     let mut number = 0_u32;
     while Instant::now() < until {
         let started = Instant::now();
         number += 1;
         let key = format!("key {caller} {}", number % 100);
-        let batch = world::batch(u128::from(number), &[(&key, Some(&value))]);
+        let batch = test_cluster::batch(u128::from(number), &[(&key, Some(&value))]);
         let position = state.write(&batch).await.unwrap();
         committed.wait_for(|reached| *reached >= position).await.unwrap();
-        took.push(started.elapsed());
+        latencies.push(started.elapsed());
     }
-    took
+    latencies
 }
 
-async fn measure(world: &World, callers: u32, shards: u32, span: Duration) {
+async fn measure(world: &TestCluster, callers: u32, shards: u32, span: Duration) {
     let mut tasks = JoinSet::new();
     let started = Instant::now();
     for caller in 0..callers {
         let (_, state) = world.owner(ShardId(caller % shards)).await;
-        tasks.spawn(call(state, caller, started + span));
+        tasks.spawn(run_caller(state, caller, started + span));
     }
-    let mut took: Vec<Duration> = tasks.join_all().await.into_iter().flatten().collect();
-    let rate = took.len() as f64 / started.elapsed().as_secs_f64();
-    took.sort();
-    let at = |percent: usize| took[(took.len() - 1) * percent / 100];
+    let mut latencies: Vec<Duration> = tasks.join_all().await.into_iter().flatten().collect();
+    let rate = latencies.len() as f64 / started.elapsed().as_secs_f64();
+    latencies.sort();
+    let at = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
     println!(
         "{callers:>4} callers over {shards:>4} shards: {rate:>8.0} writes/s, p50 {:>8.2?}, p99 {:>8.2?}",
         at(50),
@@ -58,15 +58,16 @@ async fn measure(world: &World, callers: u32, shards: u32, span: Duration) {
     );
 }
 
-/// Puts entries into every shard's log.
-async fn fill(world: &World) {
+/// Appends entries to every shard's log.
+async fn fill(world: &TestCluster) {
     let mut tasks = JoinSet::new();
     for shard in (0..SHARDS).map(ShardId) {
         let (_, state) = world.owner(shard).await;
         tasks.spawn(async move {
             let value = "v".repeat(128);
             for number in 0..ENTRIES {
-                let batch = world::batch(u128::from(number), &[(&format!("key {number}"), Some(&value))]);
+                let batch =
+                    test_cluster::batch(u128::from(number), &[(&format!("key {number}"), Some(&value))]);
                 state.write(&batch).await.unwrap();
             }
             let (last, mut committed) = (state.last(), state.committed());
@@ -76,8 +77,8 @@ async fn fill(world: &World) {
     tasks.join_all().await;
 }
 
-/// Kills a node that owns some, and waits until all is served again.
-async fn failover(world: &mut World) {
+/// Kills a node that owns shards, and waits until all shards are served again.
+async fn failover(world: &mut TestCluster) {
     fill(world).await;
     let owned =
         (0..SHARDS).filter(|shard| world.served(ShardId(*shard)).is_some_and(|(node, _)| node == 2)).count();
@@ -92,12 +93,12 @@ async fn failover(world: &mut World) {
 }
 
 fn main() {
-    // Cargo adds `--bench`; a number says how long each part takes.
+    // Cargo adds `--bench`. A numeric argument sets the duration of each run.
     let seconds = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let mut world = World::start(3, SHARDS).await;
-        // Of no length, only the failover is measured.
+        let mut world = TestCluster::start(3, SHARDS).await;
+        // With a duration of zero, only the failover is measured.
         for (callers, shards) in [(1, 1), (16, SHARDS), (64, SHARDS), (256, SHARDS), (64, 1), (256, 1)]
             .into_iter()
             .filter(|_| seconds > 0)

@@ -1,12 +1,12 @@
-//! Waiting for the disk without holding anybody up.
+//! A helper for blocking disk I/O in async code.
 
-/// Runs what blocks on the disk where it holds up nobody.
+/// Runs a blocking closure on the blocking thread pool.
 pub(crate) async fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(run).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is ending, and this task with it.
+            // The runtime is shutting down, and will drop this task.
             Err(_) => std::future::pending().await,
         },
     }

@@ -1,4 +1,4 @@
-//! Which boot of each node is alive, and which is about to end, as this node hears it while it leads.
+//! The leader's record of which boot of each node is alive, and which nodes are shutting down.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,70 +9,70 @@ use shardloom_sharding::protocol::timing::Time;
 
 use crate::clock;
 
-/// Leases may be longer, but are renewed each second. A node that starts again elsewhere waits a little
-/// longer for the process before it to be gone, and then takes that for another node.
-const ALIVE_MOST: Duration = Duration::from_secs(3);
+/// Upper limit on how long a boot counts as alive after a renewal. Leases may be longer, but are renewed
+/// every second. A node that restarts at another address waits slightly longer than this for its previous
+/// process to disappear, and then treats it as a duplicate.
+const ALIVE_MAX: Duration = Duration::from_secs(3);
 
-/// Who renews, and when it last did; and who has said that it will end.
+/// Tracks each node's last lease renewal and shutdown announcement.
 #[derive(Debug)]
-pub struct Boots {
+pub struct BootTracker {
     lease: Duration,
-    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    nodes: Mutex<BTreeMap<NodeId, BootRecord>>,
 }
 
-/// What was heard of one node.
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct BootRecord {
     renewed: Option<(Boot, Time)>,
-    /// The boot that is about to end, and since when that is known.
-    ending: Option<(Boot, Time)>,
+    /// The boot that is shutting down, and the time of its first announcement.
+    stopping: Option<(Boot, Time)>,
 }
 
-impl Heard {
-    fn ends_since(self) -> Option<Time> {
-        let (ending, since) = self.ending?;
-        self.renewed.is_none_or(|(boot, _)| boot <= ending).then_some(since)
+impl BootRecord {
+    fn stopping_since(self) -> Option<Time> {
+        let (stopping, since) = self.stopping?;
+        self.renewed.is_none_or(|(boot, _)| boot <= stopping).then_some(since)
     }
 }
 
-impl Boots {
-    /// A boot counts as alive for `lease` after its last renewal, but never for long: some renewals.
-    pub fn new(lease: Duration) -> Boots {
-        Boots { lease: lease.min(ALIVE_MOST), heard: Mutex::default() }
+impl BootTracker {
+    /// Creates a tracker in which a boot counts as alive for `lease` after its last renewal, capped at a few
+    /// renewal intervals.
+    pub fn new(lease: Duration) -> BootTracker {
+        BootTracker { lease: lease.min(ALIVE_MAX), nodes: Mutex::default() }
     }
 
-    fn books(&self) -> MutexGuard<'_, BTreeMap<NodeId, Heard>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, BootRecord>> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes a renewal.
-    pub fn heard(&self, node: NodeId, boot: Boot) {
-        self.books().entry(node).or_default().renewed = Some((boot, clock::now()));
+    pub fn record_renewal(&self, node: NodeId, boot: Boot) {
+        self.lock_nodes().entry(node).or_default().renewed = Some((boot, clock::now()));
     }
 
-    /// Notes that the process of this boot is about to end.
-    pub fn ends(&self, node: NodeId, boot: Boot) {
-        let mut books = self.books();
-        let ending = &mut books.entry(node).or_default().ending;
-        if ending.is_none_or(|(known, _)| known < boot) {
-            *ending = Some((boot, clock::now()));
+    /// Records that this boot is shutting down.
+    pub fn record_stopping(&self, node: NodeId, boot: Boot) {
+        let mut nodes = self.lock_nodes();
+        let stopping = &mut nodes.entry(node).or_default().stopping;
+        if stopping.is_none_or(|(known, _)| known < boot) {
+            *stopping = Some((boot, clock::now()));
         }
     }
 
-    /// The boot that is alive under this id, if one is.
-    pub fn alive(&self, node: NodeId) -> Option<Boot> {
-        let (boot, at) = self.books().get(&node)?.renewed?;
+    /// Returns the node's live boot, if any.
+    pub fn live_boot(&self, node: NodeId) -> Option<Boot> {
+        let (boot, at) = self.lock_nodes().get(&node)?.renewed?;
         (clock::now().since(at) < self.lease).then_some(boot)
     }
 
-    /// Whether the node's process is about to end, or has; not so once it has begun anew.
-    pub fn is_ending(&self, node: NodeId) -> bool {
-        self.books().get(&node).is_some_and(|heard| heard.ends_since().is_some())
+    /// Returns whether the node is shutting down or has shut down, and has not restarted since.
+    pub fn is_stopping(&self, node: NodeId) -> bool {
+        self.lock_nodes().get(&node).is_some_and(|record| record.stopping_since().is_some())
     }
 
-    /// When a node last said for the first time that it would end.
-    pub fn last_ending(&self) -> Option<Time> {
-        self.books().values().filter_map(|heard| heard.ends_since()).max()
+    /// Returns the time of the most recent shutdown announcement, ignoring repeats.
+    pub fn last_stop_announced(&self) -> Option<Time> {
+        self.lock_nodes().values().filter_map(|record| record.stopping_since()).max()
     }
 }
 
@@ -81,17 +81,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_about_to_end_until_its_next_boot() {
-        let (boots, node) = (Boots::new(Duration::from_secs(1)), NodeId(1));
-        boots.heard(node, Boot(3));
-        assert!(!boots.is_ending(node));
-        boots.ends(node, Boot(3));
-        let since = boots.last_ending();
-        boots.ends(node, Boot(3));
-        boots.heard(node, Boot(3));
-        assert!(boots.is_ending(node) && boots.last_ending() == since);
-        boots.heard(node, Boot(4));
-        boots.ends(node, Boot(3));
-        assert!(!boots.is_ending(node) && boots.last_ending().is_none(), "that was the one before");
+    fn stopping_until_next_boot() {
+        let (boots, node) = (BootTracker::new(Duration::from_secs(1)), NodeId(1));
+        boots.record_renewal(node, Boot(3));
+        assert!(!boots.is_stopping(node));
+        boots.record_stopping(node, Boot(3));
+        let since = boots.last_stop_announced();
+        boots.record_stopping(node, Boot(3));
+        boots.record_renewal(node, Boot(3));
+        assert!(boots.is_stopping(node) && boots.last_stop_announced() == since);
+        boots.record_renewal(node, Boot(4));
+        boots.record_stopping(node, Boot(3));
+        assert!(!boots.is_stopping(node) && boots.last_stop_announced().is_none(), "that was the one before");
     }
 }

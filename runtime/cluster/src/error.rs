@@ -1,4 +1,4 @@
-//! Why a node cannot start, or cannot go on.
+//! Fatal errors of a node.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,82 +7,63 @@ use shardloom_sharding::ids::{ClusterId, NodeId};
 use shardloom_store::{DataDirError, DbError, EXIT_DAMAGED, EXIT_NEWER_BUILD, WalError};
 use shardloom_transport::{IdentityError, TokenError, TransportError};
 
-use crate::formats::{MarkError, NewerBuild};
+use crate::formats::{FormatMarkError, NewerBuildError};
 use crate::raft::SnapshotError;
 
-/// Why a node cannot start, or cannot go on.
+/// An error that prevents a node from starting or continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The write-ahead log cannot be used.
     #[error(transparent)]
     Wal(#[from] WalError),
-    /// A shard log cannot be read.
     #[error(transparent)]
     ShardLog(#[from] crate::shards::log_entries::ShardLogError),
-    /// The state of a shard cannot be used.
     #[error(transparent)]
     State(#[from] crate::shards::state::StateError),
-    /// A database cannot be used.
     #[error(transparent)]
     Db(#[from] DbError),
-    /// This build is too old for its data, or for the cluster.
+    /// This build is too old for its data or for the cluster.
     #[error(transparent)]
-    Newer(#[from] NewerBuild),
-    /// The level of formats of the data directory cannot be read or written.
+    Newer(#[from] NewerBuildError),
+    /// The data directory's format level cannot be read or written.
     #[error(transparent)]
-    Mark(#[from] MarkError),
-    /// The snapshot of the control state cannot be used.
+    Mark(#[from] FormatMarkError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// The peer port cannot be opened, or TLS refuses.
+    /// The peer port cannot be bound, or TLS failed.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// A certificate or key cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The join token is no token.
     #[error(transparent)]
     Token(#[from] TokenError),
     /// The identity in `gossip.db` cannot be read.
     #[error("cannot read the node identity in {}: {reason}", path.display())]
-    IdentityRecord {
-        /// The database.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// The identity and the logs do not belong together.
+    IdentityRecord { path: PathBuf, reason: String },
+    /// The identity and the logs come from different disks.
     #[error(
         "{} and the write-ahead log come from different disks: parts of the data directory were replaced. \
          Move the directory away and join as a new node with a new join token",
         path.display()
     )]
-    MixedDataDir {
-        /// The database with the identity.
-        path: PathBuf,
-    },
-    /// The logs are those of an earlier time.
+    MixedDataDir { path: PathBuf },
+    /// The logs are an outdated copy.
     #[error(
         "{0} is an older copy of this node's data directory: its log is missing entries that the node has \
          acknowledged. Start the node with its most recent data directory. If that is lost, move {0}/wal \
          away to rebuild the node from its peers",
         data.display()
     )]
-    OldCopy {
-        /// The data directory.
-        data: PathBuf,
-    },
-    /// The logs are gone, and nobody else can say what they held.
+    OldCopy { data: PathBuf },
+    /// The logs are lost, and no other node can restore their contents.
     #[error(
         "this node's write-ahead log is missing or damaged, and {why}. If wal/ was moved or renamed to \
          wal.damaged-N and is intact, put it back. Otherwise, data stored only on this node is lost: keep \
          the data directory and restore a backup into a new cluster"
     )]
     LogsLost {
-        /// Why the cluster cannot make up for it.
+        /// The reason that the cluster cannot restore the logs.
         why: String,
     },
     /// The snapshot that the control log starts from is lost, and no other node can replace it.
@@ -92,85 +73,67 @@ pub enum ClusterError {
          restore a backup into a new cluster"
     )]
     SnapshotLost {
-        /// Why it cannot be fetched.
+        /// The reason that the snapshot cannot be fetched.
         why: &'static str,
     },
-    /// Neither a member nor told what to do.
+    /// The node is not a member, and was not configured to bootstrap or join.
     #[error(
         "this data directory does not belong to a cluster yet: use --bootstrap to create one, or --join ADDR \
          --token TOKEN to join one"
     )]
-    Nowhere,
-    /// Other nodes dial this address for a member that they know.
+    NoCluster,
+    /// Other nodes expect an existing member at this address.
     #[error(
         "cannot bootstrap: the data directory is new, but other nodes expect node {node} of cluster \
          {cluster} at {address}. A new cluster here would give wrong responses to the existing cluster's \
          clients. Start the node with its original data directory. If that is lost, omit --bootstrap and \
          join with a token from `shardloom token create`. To create a separate cluster, use different ports"
     )]
-    Expected {
-        /// The address.
+    AddressInUseByMember {
         address: SocketAddr,
-        /// The cluster that looks for it.
+        /// The cluster that expects the member.
         cluster: ClusterId,
-        /// The member.
         node: NodeId,
     },
-    /// The token is for another cluster than the data directory's.
+    /// The token and the data directory belong to different clusters.
     #[error(
         "this data directory belongs to cluster {ours}, but the token is for cluster {theirs}: use another \
          data directory, or omit --join to start the node in its current cluster"
     )]
     OtherCluster {
-        /// The directory's.
+        /// The data directory's cluster.
         ours: ClusterId,
-        /// The token's.
+        /// The token's cluster.
         theirs: ClusterId,
     },
-    /// Joining was refused for good.
+    /// The join was permanently rejected.
     #[error("the cluster rejected this node: {reason}")]
-    JoinRefused {
-        /// In the leader's words.
-        reason: String,
-    },
-    /// Another process lives under the same identity.
+    JoinRejected { reason: String },
+    /// Another process is running with the same identity.
     #[error(
         "node {node} is already running at another address. The local data directory is a copy of that \
          node's directory. Use an empty data directory and join with a new token"
     )]
-    DuplicateNode {
-        /// The identity.
-        node: NodeId,
-    },
-    /// The node was removed from the cluster.
+    DuplicateNode { node: NodeId },
     #[error(
         "node {node} was removed from the cluster: move its data directory away and join with a new token"
     )]
-    Removed {
-        /// The identity.
-        node: NodeId,
-    },
-    /// Gossip cannot start.
+    Removed { node: NodeId },
     #[error("cannot start gossip on {listen}: {reason}")]
     Gossip {
-        /// Its UDP port.
+        /// The UDP address.
         listen: SocketAddr,
-        /// What the system said.
         reason: String,
     },
-    /// openraft refuses its configuration, or has stopped.
+    /// openraft rejected its configuration, or has stopped.
     #[error("Raft failed: {reason}")]
-    Raft {
-        /// In its words.
-        reason: String,
-    },
-    /// No random numbers.
+    Raft { reason: String },
     #[error("cannot generate random numbers: {0}")]
     Random(String),
 }
 
 impl ClusterError {
-    /// The code that the process should end with.
+    /// Returns the process exit code for this error.
     pub fn exit_code(&self) -> u8 {
         match self {
             ClusterError::Wal(error) => error.exit_code(),
@@ -178,9 +141,9 @@ impl ClusterError {
             ClusterError::Db(error) => error.exit_code(),
             ClusterError::DataDir(error) => error.exit_code(),
             ClusterError::Newer(_)
-            | ClusterError::Mark(MarkError::Newer(_))
+            | ClusterError::Mark(FormatMarkError::Newer(_))
             | ClusterError::Snapshot(SnapshotError::Newer(_)) => EXIT_NEWER_BUILD,
-            ClusterError::Mark(MarkError::Disk(error)) => error.exit_code(),
+            ClusterError::Mark(FormatMarkError::Disk(error)) => error.exit_code(),
             ClusterError::LogsLost { .. }
             | ClusterError::SnapshotLost { .. }
             | ClusterError::OldCopy { .. }

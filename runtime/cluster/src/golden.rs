@@ -1,5 +1,5 @@
-//! The bytes of level 1 (and, in [`level_2`] to [`level_10`], of what those levels have added), held against
-//! what its first build wrote: whoever changes them by mistake locks out the nodes of that level.
+//! Golden tests for the encoding of format level 1, compared with the output of its first build. [`level_2`]
+//! to [`level_10`] cover the later additions. An accidental change would lock out nodes at that level.
 
 mod level_10;
 mod level_2;
@@ -19,40 +19,40 @@ use openraft::{
     CommittedLeaderId, EmptyNode, EntryPayload, Membership, SnapshotMeta, StoredMembership, Vote,
 };
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::envelope::{self, Kind};
-use shardloom_protocol::workload::{Bodies, HttpSpec, Reuse, WorkloadLimits, WorkloadSpec};
+use shardloom_protocol::envelope::{self, MessageKind};
+use shardloom_protocol::workload::{BodyMode, HttpSpec, InstanceReuse, WorkloadLimits, WorkloadSpec};
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{
     Boot, ClusterId, DiskId, Epoch, NodeId, Position, Replica, ShardId, Tail, Term,
 };
 use shardloom_sharding::map_codec::encode_changes;
-use shardloom_sharding::protocol::control::NothingLeft;
+use shardloom_sharding::protocol::control::EmptyShardPolicy;
 use shardloom_sharding::protocol::log::LogIndex;
 use shardloom_sharding::protocol::messages::{
-    Append, Appended, Body, Entry as ShardEntry, Fetch, Fetched, FromLeader, LearnProgress, Learners,
-    Outcome as AppendOutcome, PeerMessage, SealVerdict, ShardEpoch, Space, ToLeader,
+    Append, AppendResult as AppendOutcome, Appended, DiskState, Entry as ShardEntry, EntryBody, Fetch,
+    Fetched, FromLeader, LearnProgress, Learners, PeerMessage, SealVerdict, ShardEpoch, ToLeader,
 };
 
 use crate::control_log::writer::WriteError;
-use crate::leading::inputs::LeaderNews;
-use crate::nodes::identity::Logs;
-use crate::nodes::join::{AttachRequest, JoinRefusal, JoinRequest, Joined};
+use crate::leadership::inputs::LeaderUpdate;
+use crate::nodes::identity::LogStatus;
+use crate::nodes::join::{AttachRequest, JoinRejection, JoinRequest, JoinResponse};
 use crate::raft::{
     AppliedState, Entry, LogId, RaftRpc, SnapshotStore, StateMachine, encode_entry, encode_register,
 };
 use shardloom_control::operations::{
     AddMember, ChangeVersion, Commit, CreateAccessToken, CreateToken, DeployWorkload, DropToken, Note,
-    Propose, RemoveMember, RemoveWorkload, RepairShards, RevokeAccessToken, SetSettings, SetStanding,
+    Propose, RemoveMember, RemoveWorkload, RepairShards, RevokeAccessToken, SetMemberStatus, SetSettings,
     SetWeigher, SetWeights, UpdateMember, WeigherFailed,
 };
 use shardloom_control::{
-    Absence, AccessError, Addresses, Author, ControlCommand, ControlReply, Founding, Member, MemberStanding,
-    Outcome, Refused, Setting, TokenRole, VersionChange,
+    AbsenceReason, AccessError, Addresses, Author, BootstrapConfig, ControlCommand, ControlOutcome,
+    ControlRejection, ControlReply, Member, MembershipState, Setting, TokenRole, VersionChange,
 };
 
-/// What the first build of level 1 wrote: a name and its bytes in each line.
+/// Output of the first level 1 build. One name and its bytes per line.
 const LEVEL_1: &str = include_str!("level-1.golden");
-/// How many commands level 1 knows.
+/// The number of commands in level 1.
 const COMMANDS: u8 = 22;
 
 fn member(number: u64) -> Member {
@@ -64,7 +64,7 @@ fn member(number: u64) -> Member {
         zone: format!("z{number}"),
         capacity: 100,
         labels: BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]),
-        standing: MemberStanding::Active,
+        standing: MembershipState::Active,
     }
 }
 
@@ -75,11 +75,11 @@ fn spec(number: u8) -> WorkloadSpec {
         limits: WorkloadLimits { deadline_ms: Some(500), state_bytes: Some(1 << 20), ..Default::default() },
         http: Some(HttpSpec {
             key_from: "header:x-user,random".parse().unwrap(),
-            reuse: Reuse::Always,
-            bodies: Bodies::Streamed,
+            reuse: InstanceReuse::Always,
+            bodies: BodyMode::Streamed,
         }),
         grants: vec!["http:example.org:443".parse().unwrap()],
-        ..WorkloadSpec::of(Digest([number; 32]))
+        ..WorkloadSpec::new(Digest([number; 32]))
     }
 }
 
@@ -94,17 +94,18 @@ fn changes(base: u64, nodes: &[u64]) -> Bytes {
     encode_changes(&[change(0), change(2)]).unwrap().into()
 }
 
-/// Examples of all commands of level 1, in an order in which each has an effect; each is the entry after the one before, from 1 on.
+/// Returns examples of all level 1 commands, ordered so that each has an effect. They become consecutive
+/// entries, starting at index 1.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let name = || "w".to_owned();
     let change = |base, change| ControlCommand::ChangeVersion(ChangeVersion { name: name(), base, change });
     let canary = VersionChange::Canary { spec: Box::new(spec(2)), share: "25%".parse().unwrap() };
-    let founding = Founding {
+    let founding = BootstrapConfig {
         ca_certificate: "certificate".into(),
         ca_key: "key".into(),
         admin_token: Digest([6; 32]),
         founder: member(1),
-        ..Founding::example()
+        ..BootstrapConfig::example()
     };
     let token = Digest([5; 32]);
     let weigher = Digest([4; 32]);
@@ -121,7 +122,7 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
             "propose",
             ControlCommand::Propose(Propose {
                 changes: changes(0, &[1, 2]),
-                absent: BTreeMap::from([(NodeId(3), Absence::Silent)]),
+                absent: BTreeMap::from([(NodeId(3), AbsenceReason::Silent)]),
             }),
         ),
         ("commit", ControlCommand::Commit(Commit { epoch: Epoch(5), term: Term(1), shards })),
@@ -129,12 +130,15 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
             "repair-shards",
             ControlCommand::RepairShards(RepairShards {
                 changes: changes(5, &[2]),
-                nothing_left: NothingLeft::BeginEmpty,
+                nothing_left: EmptyShardPolicy::StartEmpty,
             }),
         ),
         (
             "set-standing",
-            ControlCommand::SetStanding(SetStanding { node: NodeId(2), standing: MemberStanding::Draining }),
+            ControlCommand::SetStanding(SetMemberStatus {
+                node: NodeId(2),
+                standing: MembershipState::Draining,
+            }),
         ),
         (
             "deploy",
@@ -197,8 +201,8 @@ fn at(index: u64) -> LogId {
 }
 
 fn entries() -> Vec<(&'static str, Entry)> {
-    let entry = |(place, (name, command))| {
-        let index = place as u64 + 1;
+    let entry = |(position, (name, command))| {
+        let index = position as u64 + 1;
         (name, Entry { log_id: at(index), payload: EntryPayload::Normal(command) })
     };
     commands().into_iter().enumerate().map(entry).collect()
@@ -209,7 +213,7 @@ fn membership() -> Membership<NodeId, EmptyNode> {
     Membership::new(vec![[NodeId(1)].into()], nodes)
 }
 
-/// What a node has applied after all examples.
+/// Returns the state after applying all examples.
 fn applied() -> AppliedState {
     let mut state =
         AppliedState { membership: StoredMembership::new(Some(at(0)), membership()), ..Default::default() };
@@ -220,103 +224,107 @@ fn applied() -> AppliedState {
     state
 }
 
-fn message<T: serde::Serialize>(kind: Kind, body: &T) -> Vec<u8> {
+fn message<T: serde::Serialize>(kind: MessageKind, body: &T) -> Vec<u8> {
     envelope::encode(kind, body).unwrap().to_vec()
 }
 
-/// Everything that level 1 writes through this crate, by name.
-fn written() -> Vec<(String, Vec<u8>)> {
+/// Returns everything that this crate encodes at level 1, by name.
+fn encodings() -> Vec<(String, Vec<u8>)> {
     let mut written = Vec::new();
-    let mut note = |name: &str, bytes: Vec<u8>| written.push((name.to_owned(), bytes));
+    let mut add = |name: &str, bytes: Vec<u8>| written.push((name.to_owned(), bytes));
     for (name, entry) in entries() {
-        note(&format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec());
+        add(&format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec());
     }
     let blank = Entry { log_id: at(40), payload: EntryPayload::Blank };
     let members = Entry { log_id: at(41), payload: EntryPayload::Membership(membership()) };
-    note("entry-blank", encode_entry(&blank).unwrap().to_vec());
-    note("entry-membership", encode_entry(&members).unwrap().to_vec());
+    add("entry-blank", encode_entry(&blank).unwrap().to_vec());
+    add("entry-membership", encode_entry(&members).unwrap().to_vec());
     let vote = Vote::new_committed(7, NodeId(1));
-    note("register-vote", encode_register(&vote).unwrap().to_vec());
-    note("register-committed", encode_register(&Some(at(9))).unwrap().to_vec());
+    add("register-vote", encode_register(&vote).unwrap().to_vec());
+    add("register-committed", encode_register(&Some(at(9))).unwrap().to_vec());
     let state = applied();
-    note("snapshot", SnapshotStore::encode(&state).unwrap());
-    note("snapshot-empty", SnapshotStore::encode(&AppliedState::default()).unwrap());
+    add("snapshot", SnapshotStore::encode(&state).unwrap());
+    add("snapshot-empty", SnapshotStore::encode(&AppliedState::default()).unwrap());
 
     let drop_token = ControlCommand::DropToken(DropToken { token: Digest([2; 32]) });
     let entries =
         vec![blank, members, Entry { log_id: at(42), payload: EntryPayload::Normal(drop_token.clone()) }];
     let append =
         AppendEntriesRequest { vote, prev_log_id: Some(at(39)), entries, leader_commit: Some(at(38)) };
-    note("raft-append", message(Kind::Raft, &RaftRpc::Append(append)));
-    let ask = VoteRequest::new(Vote::new(8, NodeId(2)), Some(at(42)));
-    note("raft-vote", message(Kind::Raft, &RaftRpc::Vote(ask)));
+    add("raft-append", message(MessageKind::Raft, &RaftRpc::Append(append)));
+    let request = VoteRequest::new(Vote::new(8, NodeId(2)), Some(at(42)));
+    add("raft-vote", message(MessageKind::Raft, &RaftRpc::Vote(request)));
     let meta = SnapshotMeta {
         last_log_id: state.last,
         last_membership: state.membership.clone(),
         snapshot_id: "1-25".into(),
     };
-    note("raft-snapshot", message(Kind::Raft, &RaftRpc::Snapshot { vote, meta, data: vec![1, 2, 3].into() }));
+    add(
+        "raft-snapshot",
+        message(MessageKind::Raft, &RaftRpc::Snapshot { vote, meta, data: vec![1, 2, 3].into() }),
+    );
     let answer: Result<AppendEntriesResponse<NodeId>, String> = Ok(AppendEntriesResponse::Conflict);
-    note("raft-append-reply", message(Kind::RaftReply, &answer));
-    note("write", message(Kind::Write, &drop_token));
+    add("raft-append-reply", message(MessageKind::RaftReply, &answer));
+    add("write", message(MessageKind::Write, &drop_token));
     let replies: [Result<ControlReply, WriteError>; 6] = [
-        Ok(ControlReply { index: 7, outcome: Ok(Outcome::Deployed { version: 3 }) }),
-        Ok(ControlReply { index: 7, outcome: Err(Refused::Noted { reason: "no".into() }) }),
+        Ok(ControlReply { index: 7, outcome: Ok(ControlOutcome::Deployed { version: 3 }) }),
+        Ok(ControlReply { index: 7, outcome: Err(ControlRejection::Noted { reason: "no".into() }) }),
         Ok(ControlReply {
             index: 7,
-            outcome: Err(Refused::Access(AccessError::LastAdmin { name: "a".into() })),
+            outcome: Err(ControlRejection::Access(AccessError::LastAdmin { name: "a".into() })),
         }),
         Err(WriteError::NoLeader),
         Err(WriteError::NotLeader { leader: Some(NodeId(2)) }),
         Err(WriteError::Unknown("lost".into())),
     ];
-    note("write-replies", replies.iter().flat_map(|reply| message(Kind::WriteReply, reply)).collect());
+    add("write-replies", replies.iter().flat_map(|reply| message(MessageKind::WriteReply, reply)).collect());
     let join = JoinRequest { secret: vec![1; 4], member: member(3), signing_request: vec![2; 4] };
-    note("join", message(Kind::Join, &join));
-    let joined = Joined {
+    add("join", message(MessageKind::Join, &join));
+    let joined = JoinResponse {
         cluster: ClusterId(7),
         certificate_pem: "certificate".into(),
         ca_pem: "authority".into(),
         members: vec![member(1)],
     };
     let refusals = [
-        JoinRefusal::NotNow("later".into()),
-        JoinRefusal::Never("no".into()),
-        JoinRefusal::Duplicate,
-        JoinRefusal::Removed,
+        JoinRejection::NotNow("later".into()),
+        JoinRejection::Never("no".into()),
+        JoinRejection::Duplicate,
+        JoinRejection::Removed,
     ];
-    note("joined", message(Kind::JoinReply, &Ok::<Joined, JoinRefusal>(joined)));
-    let refused = |refusal: &JoinRefusal| message(Kind::AttachReply, &Err::<(), &JoinRefusal>(refusal));
-    note("attach-refusals", refusals.iter().flat_map(refused).collect());
-    for (name, logs) in [("attach", Logs::Kept), ("attach-anew", Logs::Lost)] {
-        note(name, message(Kind::Attach, &AttachRequest { member: member(3), boot: Boot(4), logs }));
+    add("joined", message(MessageKind::JoinReply, &Ok::<JoinResponse, JoinRejection>(joined)));
+    let rejection =
+        |refusal: &JoinRejection| message(MessageKind::AttachReply, &Err::<(), &JoinRejection>(refusal));
+    add("attach-refusals", refusals.iter().flat_map(rejection).collect());
+    for (name, logs) in [("attach", LogStatus::Kept), ("attach-anew", LogStatus::Lost)] {
+        add(name, message(MessageKind::Attach, &AttachRequest { member: member(3), boot: Boot(4), logs }));
     }
-    let news = LeaderNews {
+    let update = LeaderUpdate {
         term: Term(3),
         silent: vec![NodeId(2)],
         unavailable: vec![ShardId(1)],
         full: vec![NodeId(3)],
-        ..LeaderNews::default()
+        ..LeaderUpdate::default()
     };
-    note("news", message(Kind::News, &news));
+    add("news", message(MessageKind::MemberStatus, &update));
     for (name, message) in shard_messages() {
-        note(&format!("shard-{name}"), self::message(Kind::Shard, &message));
+        add(&format!("shard-{name}"), self::message(MessageKind::Shard, &message));
     }
     written
 }
 
-/// One message of each kind that nodes say to each other about shards.
+/// Returns one shard protocol message of each kind.
 fn shard_messages() -> Vec<(&'static str, PeerMessage)> {
     let (boot, disk, number) = (Boot(4), DiskId(104), 9);
     let shard = ShardEpoch { shard: ShardId(2), epoch: Epoch(300) };
     let tail = Tail { stamp: Epoch(299), position: Position(1_000) };
     let replica = Replica { node: NodeId(1), disk: DiskId(101) };
-    let batch = Body::Batch([7, 8, 9].into());
+    let batch = EntryBody::Batch([7, 8, 9].into());
     let entries = vec![
-        ShardEntry { stamp: Epoch(300), body: Body::Barrier },
+        ShardEntry { stamp: Epoch(300), body: EntryBody::Barrier },
         ShardEntry { stamp: Epoch(300), body: batch },
     ];
-    let progress = LearnProgress { sent_bytes: 1, whole_bytes: 2, reached: Position(3), tail: Position(4) };
+    let progress = LearnProgress { sent_bytes: 1, total_bytes: 2, reached: Position(3), tail: Position(4) };
     let learners = Learners { owner: NodeId(1), replicas: [replica].into_iter().collect() };
     let shards = vec![shard];
     let to = [
@@ -326,17 +334,17 @@ fn shard_messages() -> Vec<(&'static str, PeerMessage)> {
             ToLeader::SealAck { boot, disk, number, through: Epoch(300), tails: vec![(shard, tail)] },
         ),
         ("confirm", ToLeader::Confirm { boot, shards: shards.clone() }),
-        ("trouble", ToLeader::Trouble { boot, lost: shards.clone(), stuck: shards.clone() }),
-        ("learnt", ToLeader::Learnt { shards: shards.clone() }),
+        ("trouble", ToLeader::CannotServe { boot, lost: shards.clone(), stuck: shards.clone() }),
+        ("learnt", ToLeader::CaughtUp { shards: shards.clone() }),
         ("leaving", ToLeader::Leaving { boot }),
         ("held", ToLeader::Held { shards: shards.clone() }),
-        ("space", ToLeader::Space { boot, number, space: Space::Full }),
-        ("learning", ToLeader::Learning { shards: vec![(shard, progress)] }),
+        ("space", ToLeader::Space { boot, number, space: DiskState::Full }),
+        ("learning", ToLeader::CatchingUp { shards: vec![(shard, progress)] }),
     ];
     let behind = SealVerdict::Behind { current: Epoch(301) };
     let from = [
         ("grant", FromLeader::Grant { boot, number, proposal: Epoch(300) }),
-        ("seal-answer", FromLeader::SealAnswer { term: Term(1), boot, number, verdict: behind }),
+        ("seal-answer", FromLeader::SealReply { term: Term(1), boot, number, verdict: behind }),
         ("recover", FromLeader::Recover { shards: vec![(shard, Some(replica)), (shard, None)] }),
         ("learn", FromLeader::Learn { shards: vec![(shard, learners)] }),
         ("hold", FromLeader::Hold { shards }),
@@ -348,7 +356,7 @@ fn shard_messages() -> Vec<(&'static str, PeerMessage)> {
     let from = from.into_iter().map(|(name, message)| (name, PeerMessage::FromLeader(message)));
     let owners = [
         ("append", PeerMessage::Append(vec![append])),
-        ("appended", PeerMessage::Appended { disk, answers: vec![matched, mismatch] }),
+        ("appended", PeerMessage::Appended { disk, replies: vec![matched, mismatch] }),
         ("fetch", PeerMessage::Fetch(vec![Fetch { shard, disk, log: LogIndex::default() }])),
         ("fetched", PeerMessage::Fetched(vec![Fetched { shard, previous: tail, entries, tail }])),
     ];
@@ -360,8 +368,8 @@ fn line(name: &str, bytes: &[u8]) -> String {
     format!("{name} {hex}")
 }
 
-/// Holds what is written against what a released build has written.
-fn hold(golden: &str, written: &[(String, Vec<u8>)]) {
+/// Asserts that `written` matches the output of a released build.
+fn assert_golden(golden: &str, written: &[(String, Vec<u8>)]) {
     let golden: Vec<&str> = golden.lines().collect();
     let written: Vec<String> = written.iter().map(|(name, bytes)| line(name, bytes)).collect();
     for line in written.iter().filter(|line| !golden.contains(&line.as_str())) {
@@ -371,20 +379,20 @@ fn hold(golden: &str, written: &[(String, Vec<u8>)]) {
 }
 
 #[test]
-fn what_level_1_writes_stays_as_its_first_build_wrote_it() {
-    hold(LEVEL_1, &written());
+fn level_1_encoding_is_stable() {
+    assert_golden(LEVEL_1, &encodings());
 }
 
 #[test]
-fn there_is_an_example_of_every_command_of_level_1() {
+fn level_1_examples_cover_commands() {
     let inner = |command| match command {
         ControlCommand::Audited(audited) => audited.command,
         command => command,
     };
     let first = |command: &ControlCommand| postcard::to_stdvec(command).unwrap()[0];
-    let mut places: Vec<u8> = commands().iter().map(|(_, command)| first(command)).collect();
-    places.extend(commands().into_iter().map(|(_, command)| first(&inner(command))));
-    places.sort_unstable();
-    places.dedup();
-    assert_eq!(places, (0..COMMANDS).collect::<Vec<u8>>());
+    let mut tags: Vec<u8> = commands().iter().map(|(_, command)| first(command)).collect();
+    tags.extend(commands().into_iter().map(|(_, command)| first(&inner(command))));
+    tags.sort_unstable();
+    tags.dedup();
+    assert_eq!(tags, (0..COMMANDS).collect::<Vec<u8>>());
 }

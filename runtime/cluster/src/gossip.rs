@@ -1,7 +1,7 @@
-//! Gossip: where nodes listen and which services they offer, spread by chitchat over UDP.
+//! Gossip of node addresses and services, using chitchat over UDP.
 //!
-//! Gossip is not authenticated, so nothing is decided by it. An address that comes this way is a hint where to dial; the certificate says
-//! whether the node one looks for is really there.
+//! Gossip is unauthenticated, so no decision depends on it. A gossiped address is only a hint for dialing.
+//! The peer's certificate proves whether the expected node is there.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -17,15 +17,14 @@ use shardloom_sharding::ids::{Boot, ClusterId, NodeId};
 use tokio::sync::watch;
 
 use crate::ClusterError;
-use crate::raft::Applied;
+use crate::raft::SharedAppliedState;
 use shardloom_control::Addresses;
 
-/// How gossip is timed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GossipTiming {
-    /// Between two rounds. A newcomer's addresses are everywhere after a handful of rounds.
+    /// The interval between rounds. A new node's addresses reach all nodes within a few rounds.
     pub interval: Duration,
-    /// How long a node that is gone stays in the list.
+    /// How long a dead node stays in the list.
     pub forget_after: Duration,
 }
 
@@ -35,20 +34,18 @@ impl Default for GossipTiming {
     }
 }
 
-/// What a node tells of itself.
+/// The information that a node gossips about itself.
 #[derive(Clone, Debug)]
-pub struct GossipSelf {
-    /// Its cluster: messages of others are dropped.
+pub struct GossipIdentity {
+    /// Messages from other clusters are dropped.
     pub cluster: ClusterId,
-    /// Its identity.
     pub node: NodeId,
-    /// Its generation: rises with every start, durably.
+    /// The gossip generation. Persisted, and increases with every start.
     pub boot: Boot,
-    /// Where it listens.
     pub addresses: Addresses,
 }
 
-/// The gossip of one node; ends with the value.
+/// A node's gossip service. Stops when dropped.
 pub struct Gossip {
     handle: Arc<ChitchatHandle>,
     live: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,
@@ -58,24 +55,22 @@ pub struct Gossip {
 const KEY_HTTP: &str = "http";
 const KEY_PEER: &str = "peer";
 const KEY_GOSSIP: &str = "gossip";
-/// Suspicion at which chitchat takes a node for gone. Only discovery follows it: ownership follows leases.
+/// The suspicion level at which chitchat considers a node dead. Affects only discovery, since ownership
+/// depends on leases.
 const PHI_THRESHOLD: f64 = 8.0;
 const PHI_SAMPLES: usize = 100;
-/// How long a name may take to be looked up.
+/// Timeout for a DNS lookup.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
-/// Between two greetings of who is not heard of.
-const GREETING_PAUSE: Duration = Duration::from_secs(5);
+/// Interval between probes of members that are missing from gossip.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long chitchat remembers a deleted key.
-const TOMBSTONES_KEPT: Duration = Duration::from_secs(3600);
+const TOMBSTONE_RETENTION: Duration = Duration::from_secs(3600);
 
 impl Gossip {
-    /// Listens on `listen` and begins to talk to `seeds` (host:port, names allowed).
-    ///
-    /// # Errors
-    ///
-    /// The port cannot be bound, or the address to advertise is not an address.
+    /// Binds to `listen` and starts gossiping with `seeds` (`host:port`, hostnames allowed). Fails if the
+    /// port cannot be bound or the advertised address does not resolve.
     pub async fn start(
-        me: &GossipSelf,
+        me: &GossipIdentity,
         listen: SocketAddr,
         seeds: Vec<String>,
         timing: GossipTiming,
@@ -100,7 +95,7 @@ impl Gossip {
                 timing.interval,
                 timing.forget_after,
             ),
-            marked_for_deletion_grace_period: TOMBSTONES_KEPT,
+            marked_for_deletion_grace_period: TOMBSTONE_RETENTION,
             catchup_callback: None,
             extra_liveness_predicate: None,
             protocol_version: ProtocolVersion::V1,
@@ -116,20 +111,20 @@ impl Gossip {
         Ok(Gossip { handle: Arc::new(handle), live, listen })
     }
 
-    /// Greets members that have moved.
-    pub(crate) fn greeter(&self) -> Greeter {
-        Greeter { handle: Arc::clone(&self.handle), heard: self.listener(), listen: self.listen }
+    /// Returns a prober for members whose address has changed.
+    pub(crate) fn prober(&self) -> GossipProber {
+        GossipProber { handle: Arc::clone(&self.handle), listener: self.listener(), listen: self.listen }
     }
 
-    /// What the others say, for whoever wants to follow it.
-    pub fn listener(&self) -> Listener {
-        Listener { live: self.live.clone() }
+    /// Returns a view of the addresses that other nodes gossip.
+    pub fn listener(&self) -> GossipListener {
+        GossipListener { live: self.live.clone() }
     }
 
-    /// Stops gossiping and waits for it, a moment at most.
+    /// Stops gossiping, and waits briefly for the shutdown.
     pub async fn close(self) {
         const CLOSE_MAX: Duration = Duration::from_secs(1);
-        // An error or a timeout leaves a task that ends with the process: nothing depends on it.
+        // After an error or timeout the task runs until the process exits, which is harmless.
         let _ = self.handle.initiate_shutdown();
         let _ = tokio::time::timeout(CLOSE_MAX, self.handle.termination_watcher()).await;
     }
@@ -141,61 +136,63 @@ impl std::fmt::Debug for Gossip {
     }
 }
 
-/// Hears what the others say of themselves.
+/// A view of the addresses that other nodes gossip.
 #[derive(Clone, Debug)]
-pub struct Listener {
+pub struct GossipListener {
     live: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,
 }
 
-impl Listener {
-    /// What the others say of themselves, as of now.
-    pub fn heard(&self) -> BTreeMap<NodeId, Addresses> {
-        self.live.borrow().iter().filter_map(|(id, state)| read(id, state)).collect()
+impl GossipListener {
+    /// Returns the current addresses of the live nodes.
+    pub fn addresses(&self) -> BTreeMap<NodeId, Addresses> {
+        self.live.borrow().iter().filter_map(|(id, state)| parse_node_state(id, state)).collect()
     }
 
-    /// Waits until somebody comes or goes; true when gossip has ended.
+    /// Waits until a node appears or disappears. Returns true if gossip has stopped.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
+    /// Cancel safe.
     pub async fn changed(&mut self) -> bool {
         self.live.changed().await.is_err()
     }
 }
 
-fn read(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Addresses)> {
+fn parse_node_state(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Addresses)> {
     let text = |key| state.get(key).map(str::to_owned);
     let addresses = Addresses { http: text(KEY_HTTP)?, peer: text(KEY_PEER)?, gossip: text(KEY_GOSSIP)? };
     Some((id.node_id.parse().ok()?, addresses))
 }
 
-/// The addresses of `host:port` that a socket bound to `listen` can send to: a name may have some of either version of IP.
+/// Resolves `host:port` to the addresses that a socket bound to `listen` can reach. A name may have both IPv4
+/// and IPv6 addresses.
 async fn resolve(address: &str, listen: SocketAddr) -> impl Iterator<Item = SocketAddr> + use<> {
     let found = tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host(address)).await;
     let found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
     let any = listen.ip() == IpAddr::from(Ipv6Addr::UNSPECIFIED);
-    found.into_iter().filter(move |one| any || one.is_ipv4() == listen.is_ipv4())
+    found.into_iter().filter(move |candidate| any || candidate.is_ipv4() == listen.is_ipv4())
 }
 
-/// Sends gossip to members that are not heard of: where a whole cluster has moved, nobody gossips where the others were.
-pub(crate) struct Greeter {
+/// Sends gossip to members that are missing from it. Needed when a whole cluster moves, because no node
+/// remains at the old addresses.
+pub(crate) struct GossipProber {
     handle: Arc<ChitchatHandle>,
-    heard: Listener,
+    listener: GossipListener,
     listen: SocketAddr,
 }
 
-impl Greeter {
-    /// Greets them where the control log says that they are, for as long as gossip goes on.
-    pub(crate) async fn run(self, me: NodeId, applied: &Applied) {
+impl GossipProber {
+    /// Probes missing members at their addresses in the control log, until gossip stops.
+    pub(crate) async fn run(self, me: NodeId, applied: &SharedAppliedState) {
         loop {
-            tokio::time::sleep(GREETING_PAUSE).await;
-            let heard = self.heard.heard();
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            let live = self.listener.addresses();
             let absent: Vec<String> = applied
                 .read()
                 .control
                 .iter()
                 .flat_map(|control| control.members.values())
-                .filter(|member| member.node != me && !heard.contains_key(&member.node))
+                .filter(|member| member.node != me && !live.contains_key(&member.node))
                 .map(|member| member.addresses.gossip.clone())
                 .collect();
             for address in absent {

@@ -1,225 +1,205 @@
-//! A running node's cluster side, as the server above uses it.
+//! The server's interface to the cluster layer of a running node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use shardloom_protocol::peer::HealingReport;
 use shardloom_sharding::ids::{ClusterId, NodeId, ShardId};
-use shardloom_sharding::protocol::leader::{Order, Ordered, PlanAsk, PlanRefusal, Preview};
+use shardloom_sharding::protocol::leader::{
+    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder,
+};
 use shardloom_store::{DataDir, DiskSpace, Wal, WalStats};
-use shardloom_transport::{JoinToken, Traffic};
+use shardloom_transport::{JoinToken, TrafficStats};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::ClusterError;
-use crate::control_log::builds::Builds;
+use crate::control_log::builds::BuildFetcher;
 use crate::control_log::limits::ControlUsage;
-use crate::control_log::writer::{WriteError, Writer};
-use crate::formats::Outdated;
+use crate::control_log::writer::{ControlWriter, WriteError};
+use crate::formats::OutdatedSignal;
 use crate::gossip::Gossip;
-use crate::leading::standing::StandingCell;
-use crate::membership::admission::TokenBook;
-use crate::membership::invitation::{TokenRefused, invite};
+use crate::leadership::status::StatusCell;
+use crate::membership::admission::JoinTokenTracker;
+use crate::membership::invitation::{CreateTokenError, create_join_token};
 use crate::nodes::peers::Peers;
-use crate::raft::{Applied, Raft};
+use crate::raft::{Raft, SharedAppliedState};
 use crate::service::PeerServer;
 use crate::shards::log_ends::LogEnds;
 use crate::shards::serving::ServingTable;
-use crate::shards::shell::Incoming;
-use crate::shards::state::{BacklogFigures, FlushFigures, States};
-use crate::voting::step_down::{StepDown, StepDownError};
+use crate::shards::shell::ShellMessage;
+use crate::shards::state::{BacklogStats, FlushStats, ServedStates};
+use crate::voting::step_down::{LeadershipTransfer, StepDownError};
 use shardloom_control::{Author, ControlCommand, ControlReply};
 
-/// A running node's cluster side. Ends its tasks when dropped, as a crash would; [`Cluster::close`] ends them in order.
+/// The cluster layer of a running node. Dropping it aborts its tasks, like a crash. [`Cluster::close`] shuts
+/// down gracefully.
 pub struct Cluster {
     pub(crate) me: NodeId,
     pub(crate) cluster: ClusterId,
     pub(crate) dir: DataDir,
     pub(crate) wal: Wal,
     pub(crate) raft: Raft,
-    pub(crate) applied: Arc<Applied>,
-    pub(crate) builds: Arc<Builds>,
-    pub(crate) outdated: Arc<Outdated>,
+    pub(crate) applied: Arc<SharedAppliedState>,
+    pub(crate) builds: Arc<BuildFetcher>,
+    pub(crate) outdated: Arc<OutdatedSignal>,
     pub(crate) serving: Arc<ServingTable>,
-    pub(crate) states: Arc<States>,
+    pub(crate) states: Arc<ServedStates>,
     pub(crate) log_ends: LogEnds,
-    pub(crate) standing: Arc<StandingCell>,
+    pub(crate) status: Arc<StatusCell>,
     pub(crate) space: DiskSpace,
-    pub(crate) writer: Writer,
-    pub(crate) tokens: Arc<TokenBook>,
-    pub(crate) step_down: StepDown,
+    pub(crate) writer: ControlWriter,
+    pub(crate) tokens: Arc<JoinTokenTracker>,
+    pub(crate) step_down: LeadershipTransfer,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) shell: mpsc::Sender<Incoming>,
+    pub(crate) shell: mpsc::Sender<ShellMessage>,
     pub(crate) server: Arc<OnceLock<Arc<dyn PeerServer>>>,
     pub(crate) gossip: Gossip,
     pub(crate) tasks: JoinSet<Result<(), ClusterError>>,
 }
 
-/// What the server keeps of a [`Cluster`]: cheap to clone, usable from every request.
+/// A handle to a [`Cluster`] that is cheap to clone and usable from any request.
 #[derive(Clone)]
 pub struct ClusterHandle {
     me: NodeId,
     cluster: ClusterId,
     wal: Wal,
-    applied: Arc<Applied>,
-    builds: Arc<Builds>,
+    applied: Arc<SharedAppliedState>,
+    builds: Arc<BuildFetcher>,
     serving: Arc<ServingTable>,
-    states: Arc<States>,
+    states: Arc<ServedStates>,
     log_ends: LogEnds,
-    standing: Arc<StandingCell>,
+    status: Arc<StatusCell>,
     space: DiskSpace,
-    writer: Writer,
-    tokens: Arc<TokenBook>,
-    step_down: StepDown,
+    writer: ControlWriter,
+    tokens: Arc<JoinTokenTracker>,
+    step_down: LeadershipTransfer,
     peers: Arc<Peers>,
-    shell: mpsc::Sender<Incoming>,
+    shell: mpsc::Sender<ShellMessage>,
 }
 
-/// What a node's disk and network have done since its start, for metrics.
+/// A node's disk and network statistics since startup, for metrics.
 #[derive(Clone, Copy, Debug)]
-pub struct Figures {
-    /// The write-ahead log.
+pub struct ClusterStats {
     pub wal: WalStats,
-    /// The flushes of states into their database.
-    pub flushes: FlushFigures,
+    /// Flushes of shard state to the database.
+    pub flushes: FlushStats,
     /// Writes that are waiting for a flush.
-    pub backlog: BacklogFigures,
+    pub backlog: BacklogStats,
     /// The size of the control state.
     pub control: ControlUsage,
-    /// What went between this node and its peers.
-    pub traffic: Traffic,
+    /// Traffic between this node and its peers.
+    pub traffic: TrafficStats,
 }
 
 impl ClusterHandle {
-    /// This node.
     pub fn me(&self) -> NodeId {
         self.me
     }
 
-    /// The cluster.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// What the control log says.
-    pub fn applied(&self) -> &Arc<Applied> {
+    /// Returns the applied control state.
+    pub fn applied(&self) -> &Arc<SharedAppliedState> {
         &self.applied
     }
 
-    /// Which builds the members run.
-    pub fn builds(&self) -> &Builds {
+    pub fn builds(&self) -> &BuildFetcher {
         &self.builds
     }
 
-    /// What this node serves.
+    /// Returns the table of shards that this node serves.
     pub fn serving(&self) -> &Arc<ServingTable> {
         &self.serving
     }
 
-    /// The states of the shards that this node serves.
-    pub fn states(&self) -> &Arc<States> {
+    /// Returns the states of the shards that this node serves.
+    pub fn states(&self) -> &Arc<ServedStates> {
         &self.states
     }
 
-    /// Where the shard logs on this node's disk end.
+    /// Returns the end positions of the shard logs on this node's disk.
     pub fn log_ends(&self) -> &LogEnds {
         &self.log_ends
     }
 
-    /// How this node and the others are.
-    pub fn standing(&self) -> &Arc<StandingCell> {
-        &self.standing
+    /// Returns this node's view of the cluster status.
+    pub fn status(&self) -> &Arc<StatusCell> {
+        &self.status
     }
 
-    /// The room on this node's disk.
+    /// Returns the free space monitor for this node's disk.
     pub fn space(&self) -> &DiskSpace {
         &self.space
     }
 
-    /// The members, to talk to.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
     }
 
-    /// What disk and network have done so far.
-    pub fn figures(&self) -> Figures {
-        Figures {
+    pub fn stats(&self) -> ClusterStats {
+        ClusterStats {
             wal: self.wal.stats(),
-            flushes: self.states.flush_figures(),
-            backlog: self.states.backlog_figures(),
+            flushes: self.states.flush_stats(),
+            backlog: self.states.backlog_stats(),
             control: self.writer.quota().usage(),
             traffic: self.peers.net().traffic(),
         }
     }
 
-    /// Who votes, by what is committed.
+    /// Returns the voters in the committed membership.
     pub fn voters(&self) -> Vec<NodeId> {
         self.applied.read().membership.membership().voter_ids().collect()
     }
 
-    /// Writes to the control log; see [`Writer::write`].
-    ///
-    /// # Errors
-    ///
-    /// As [`Writer::write`].
+    /// Writes to the control log. See [`ControlWriter::write`].
     pub async fn write(&self, command: ControlCommand) -> Result<ControlReply, WriteError> {
         self.writer.write(command).await
     }
 
-    /// Makes a join token that is good for `life`, in whole seconds. Only the digest of its secret is written down.
-    ///
-    /// # Errors
-    ///
-    /// Too many are out, or the control log cannot be written.
-    pub async fn create_token(&self, by: Author, life: Duration) -> Result<JoinToken, TokenRefused> {
-        invite(&self.writer, (&self.applied, &self.tokens), by, life).await
+    /// Creates a join token that is valid for `life`, in whole seconds. Only the digest of its secret is
+    /// stored.
+    pub async fn create_token(&self, by: Author, life: Duration) -> Result<JoinToken, CreateTokenError> {
+        create_join_token(&self.writer, (&self.applied, &self.tokens), by, life).await
     }
 
-    /// What this node, if it leads, would plan now, or if something were so that is not.
-    ///
-    /// # Errors
-    ///
-    /// It does not lead, or what is to be supposed cannot be.
-    pub async fn plan(&self, ask: PlanAsk) -> Result<Preview, PlanRefusal> {
-        let (answer, answered) = oneshot::channel();
-        // The shell is gone only when the node is ending.
-        let _ = self.shell.send(Incoming::Plan(Box::new(ask), answer)).await;
-        answered.await.unwrap_or(Err(PlanRefusal::NotLeader))
+    /// Previews the leader's plan for the current or a hypothetical situation. Fails if this node is not the
+    /// leader or the hypothesis is invalid.
+    pub async fn plan(&self, request: PreviewRequest) -> Result<PlanPreview, PlanRejection> {
+        let (reply, response) = oneshot::channel();
+        // The shell is gone only when the node is shutting down.
+        let _ = self.shell.send(ShellMessage::Plan(Box::new(request), reply)).await;
+        response.await.unwrap_or(Err(PlanRejection::NotLeader))
     }
 
-    /// Has this node, if it leads, carry out a plan.
-    ///
-    /// # Errors
-    ///
-    /// It does not lead, does not know the plan, or the plan does not fit.
+    /// Executes a plan. Fails if this node is not the leader, or if the plan is unknown or does not apply.
     ///
     /// # Cancel safety
     ///
-    /// Dropped, the plan may be carried out all the same.
-    pub async fn order(&self, order: Order) -> Result<Ordered, PlanRefusal> {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.shell.send(Incoming::Order(order, answer)).await;
-        answered.await.unwrap_or(Err(PlanRefusal::NotLeader))
+    /// If cancelled, the plan may still be executed.
+    pub async fn execute_plan(&self, order: RebalanceOrder) -> Result<AcceptedPlan, PlanRejection> {
+        let (reply, response) = oneshot::channel();
+        let _ = self.shell.send(ShellMessage::Execute(order, reply)).await;
+        response.await.unwrap_or(Err(PlanRejection::NotLeader))
     }
 
-    /// What this node sees that does not heal by itself.
+    /// Reports the problems known to this node that will not heal automatically.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
-    pub async fn healing(&self) -> HealingReport {
-        let (answer, answered) = oneshot::channel();
-        // The shell is gone only when the node is ending.
-        let _ = self.shell.send(Incoming::Healing(answer)).await;
-        answered.await.unwrap_or_default()
+    /// Cancel safe.
+    pub async fn healing_report(&self) -> HealingReport {
+        let (reply, response) = oneshot::channel();
+        // The shell is gone only when the node is shutting down.
+        let _ = self.shell.send(ShellMessage::Healing(reply)).await;
+        response.await.unwrap_or_default()
     }
 
-    /// Makes the leader give way; says who leads then.
-    ///
-    /// # Errors
-    ///
-    /// Nobody leads, or nobody else can.
+    /// Makes the leader step down, and returns the new leader. Fails if there is no leader or no possible
+    /// successor.
     pub async fn step_down(&self) -> Result<NodeId, StepDownError> {
         let step_down = self.step_down.clone();
         let mut task = JoinSet::new();
@@ -232,7 +212,6 @@ impl ClusterHandle {
 }
 
 impl Cluster {
-    /// What the server keeps.
     pub fn handle(&self) -> ClusterHandle {
         ClusterHandle {
             me: self.me,
@@ -243,7 +222,7 @@ impl Cluster {
             serving: self.serving.clone(),
             states: self.states.clone(),
             log_ends: self.log_ends.clone(),
-            standing: self.standing.clone(),
+            status: self.status.clone(),
             space: self.space.clone(),
             writer: self.writer.clone(),
             tokens: self.tokens.clone(),
@@ -253,24 +232,24 @@ impl Cluster {
         }
     }
 
-    /// The data directory.
     pub fn dir(&self) -> &DataDir {
         &self.dir
     }
 
-    /// From now on `server` answers what other nodes' servers ask. Only the first call counts.
+    /// Registers the handler for requests from other nodes' servers. Only the first call has an effect.
     pub fn serve(&self, server: Arc<dyn PeerServer>) {
         let _ = self.server.set(server);
     }
 
-    /// Completes when the node cannot go on. Where the write-ahead log has failed, or this build is too old, that is the reason, whoever noticed it first.
+    /// Completes on a fatal error. A write-ahead log failure or an outdated build takes precedence over the
+    /// error that surfaced first.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
+    /// Cancel safe.
     pub async fn failed(&mut self) -> ClusterError {
         let error = self.first_failure().await;
-        if let Some(newer) = self.outdated.found() {
+        if let Some(newer) = self.outdated.get() {
             return newer.into();
         }
         self.wal.failure().map_or(error, ClusterError::Wal)
@@ -287,21 +266,22 @@ impl Cluster {
         }
     }
 
-    /// Hands over everything that this node owns, the vote where the others need it, and then the lead; what is not gone after `wait` is taken
-    /// over when the lease runs out, and so is a lead that nobody takes within as long again.
+    /// Hands over this node's shards, its vote if the others need it, and then its leadership. Shards that
+    /// remain after `wait` fail over when the lease expires. So does leadership, if no node takes it within a
+    /// second `wait`.
     ///
     /// # Cancel safety
     ///
-    /// What has been handed over stays so.
+    /// Completed handovers are not undone.
     pub async fn leave(&self, wait: Duration) {
         let deadline = Instant::now() + wait;
         if !self.has_successors() {
             return;
         }
-        // The shell is gone only when the node has failed. The core says it again to each new leader.
-        let _ = self.shell.send(Incoming::Leave).await;
+        // The shell is gone only if the node has failed. The core repeats the request to each new leader.
+        let _ = self.shell.send(ShellMessage::Leave).await;
         tokio::join!(self.hand_shards_over(deadline), self.step_down.give_up_vote(deadline));
-        match tokio::time::timeout(wait, self.step_down.give_up_lead()).await {
+        match tokio::time::timeout(wait, self.step_down.give_up_leadership()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::info!(%error, "cannot transfer leadership"),
             Err(_) => tracing::info!("leadership transfer timed out"),
@@ -310,7 +290,7 @@ impl Cluster {
 
     async fn hand_shards_over(&self, deadline: Instant) {
         let mut changed = self.serving.changed();
-        while self.owns_something() {
+        while self.owns_shards() {
             if tokio::time::timeout_at(deadline, changed.changed()).await.is_err() {
                 tracing::info!(
                     "shard handover timed out; the remaining shards will fail over when the lease expires"
@@ -321,20 +301,20 @@ impl Cluster {
     }
 
     fn has_successors(&self) -> bool {
-        let silent = self.standing.read().silent;
+        let unreachable = self.status.read().unreachable;
         let applied = self.applied.read();
         let members = applied.control.iter().flat_map(|state| state.members.keys());
-        members.into_iter().any(|node| *node != self.me && !silent.contains(node))
+        members.into_iter().any(|node| *node != self.me && !unreachable.contains(node))
     }
 
-    fn owns_something(&self) -> bool {
+    fn owns_shards(&self) -> bool {
         let applied = self.applied.read();
         let Some(state) = &applied.control else { return false };
         let map = state.shards.committed();
         map.owned(self.me) > 0 || (0..map.shard_count()).any(|s| self.serving.serving(ShardId(s)).is_some())
     }
 
-    /// Ends everything in order: no call is answered any more, what was written is on the disk.
+    /// Shuts down gracefully. Afterwards no calls are served, and all writes are on disk.
     pub async fn close(mut self) {
         self.tasks.shutdown().await;
         if let Err(error) = self.raft.shutdown().await {

@@ -1,15 +1,15 @@
-//! Owns agreement: who is a member, what is written to the control log, and this node's part in the protocol that
-//! hands shards over. The only crate that names openraft and chitchat; it knows neither HTTP nor guests.
+//! Consensus: membership, the control log, and this node's part in the shard handover protocol. This is the
+//! only crate that depends on openraft and chitchat. It knows nothing about HTTP or guests.
 //!
-//! | to follow | read |
+//! | topic | modules |
 //! |---|---|
-//! | a node's start | [`mod@start`], then [`handle`], which the server above uses, and [`service`], which other nodes ask |
-//! | the control log | [`raft`] keeps it, [`control_log`] writes to it; `shardloom-control` says what is in it |
-//! | how a cluster is made, and found | [`meeting`] |
-//! | who is a member, who votes, who leads | [`membership`], [`voting`], [`leading`] |
-//! | who is where | [`nodes`], [`gossip`] |
-//! | shards and their states | [`shards`] |
-//! | upgrades | [`formats`], [`control_log::builds`], [`control_log::raising`] |
+//! | node startup | [`mod@start`], then [`handle`] (the server's interface) and [`service`] (peer requests) |
+//! | the control log | [`raft`] replicates it, [`control_log`] writes to it; `shardloom-control` defines its contents |
+//! | bootstrap and discovery | [`discovery`] |
+//! | membership, voters, leadership | [`membership`], [`voting`], [`leadership`] |
+//! | node identities and addresses | [`nodes`], [`gossip`] |
+//! | shards and their state | [`shards`] |
+//! | upgrades | [`formats`], [`control_log::builds`], [`control_log::level_raiser`] |
 //! | certificates | [`certificates`] |
 //! | time | [`clock`], [`boots`] |
 
@@ -18,14 +18,14 @@ pub mod boots;
 pub mod certificates;
 pub mod clock;
 pub mod control_log;
+pub mod discovery;
 mod error;
 pub mod formats;
 #[cfg(test)]
 mod golden;
 pub mod gossip;
 pub mod handle;
-pub mod leading;
-pub mod meeting;
+pub mod leadership;
 pub mod membership;
 pub mod nodes;
 pub mod raft;
@@ -36,8 +36,8 @@ pub mod start;
 pub mod voting;
 
 pub use control_log::limits::{ControlLimits, ControlUsage};
+pub use discovery::{BootstrapPlan, DiscoveryConfig};
 pub use error::ClusterError;
-pub use handle::{Cluster, ClusterHandle, Figures};
-pub use meeting::{Meeting, Plan};
-pub use membership::invitation::TokenRefused;
-pub use start::{Beginning, ClusterOptions, start, start_with};
+pub use handle::{Cluster, ClusterHandle, ClusterStats};
+pub use membership::invitation::CreateTokenError;
+pub use start::{ClusterOptions, StartMode, start, start_with};

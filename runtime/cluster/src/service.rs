@@ -1,114 +1,105 @@
-//! What this node answers to its peers: each message goes to whom it is for.
+//! Dispatches requests and messages from peers to their handlers.
 
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use shardloom_protocol::envelope::{self, Kind};
+use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::messages::{PeerMessage, ToLeader};
-use shardloom_transport::{Class, Handler, Incoming as PeerIncoming, Tunnel};
+use shardloom_transport::{IncomingMessage as PeerIncoming, PeerHandler, TrafficClass, Tunnel};
 use tokio::sync::mpsc;
 
 use crate::control_log::builds;
-use crate::control_log::writer::{WriteError, Writer};
-use crate::leading::earlier_leaders;
-use crate::meeting::welcome::Welcome;
+use crate::control_log::writer::{ControlWriter, WriteError};
+use crate::discovery::responder::DiscoveryResponder;
+use crate::leadership::earlier_leaders;
 use crate::membership::admission::Admission;
-use crate::nodes::identity::Logs;
-use crate::nodes::join::{self, AttachRequest, JoinRefusal, Joined};
+use crate::nodes::identity::LogStatus;
+use crate::nodes::join::{self, AttachRequest, JoinRejection, JoinResponse};
 use crate::nodes::peers::Peers;
-use crate::raft::{Acknowledged, Answerer, HeartbeatLedger, Raft};
-use crate::shards::shell::Incoming;
-use crate::shards::state::Arrivals;
-use crate::voting::step_down::StepDown;
+use crate::raft::{AckTracker, HeartbeatLedger, Raft, RaftServer};
+use crate::shards::shell::ShellMessage;
+use crate::shards::state::SnapshotReceiver;
+use crate::voting::step_down::LeadershipTransfer;
 
-/// Answers what one node's server asks another's.
+/// Handles requests from the servers of other nodes.
 pub trait PeerServer: Send + Sync + 'static {
-    /// Answers a request; dropped when its deadline passes.
-    fn answer(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, Bytes>;
+    /// Handles a request. The future is dropped when the request's deadline passes.
+    fn handle_request(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, Bytes>;
 
-    /// Serves a stream of bytes that it has opened, to its end.
+    /// Serves a byte stream opened by a peer, until it ends.
     fn tunnel(&self, from: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()>;
 }
 
-/// Everything that answers, once the node is a member.
+/// The request handlers of a member node.
 pub struct Services {
-    /// This node.
     pub me: NodeId,
-    /// The control group.
     pub raft: Raft,
-    /// Answers the control group's calls.
-    pub answerer: Answerer,
-    /// The members.
+    pub raft_server: RaftServer,
     pub peers: Arc<Peers>,
-    /// Writes to the control log.
-    pub writer: Writer,
-    /// Lets nodes in.
+    pub writer: ControlWriter,
     pub admission: Admission,
-    /// Answers those who share a secret with this node, if it has one.
-    pub(crate) welcome: Option<Welcome>,
-    /// Which leaders this node has heard.
+    /// Handles discovery requests, if this node has a shared secret.
+    pub(crate) discovery: Option<DiscoveryResponder>,
+    /// Records the leaders that this node has heard from.
     pub ledger: Arc<HeartbeatLedger>,
-    /// What this node has heard the members acknowledge.
-    pub acknowledged: Arc<Acknowledged>,
-    /// Hands the lead over.
-    pub step_down: StepDown,
-    /// Takes in states of shards.
-    pub(crate) arrivals: Arrivals,
-    /// The protocol's shell.
-    pub shell: mpsc::Sender<Incoming>,
-    /// Which boot renews its lease under an id.
-    pub boots: Arc<crate::boots::Boots>,
-    /// The server of this node, once it runs.
+    /// The entries that members have acknowledged to this node.
+    pub acknowledged: Arc<AckTracker>,
+    pub step_down: LeadershipTransfer,
+    /// Receives shard snapshots.
+    pub(crate) arrivals: SnapshotReceiver,
+    pub shell: mpsc::Sender<ShellMessage>,
+    /// Tracks which boot is renewing each node's lease.
+    pub boots: Arc<crate::boots::BootTracker>,
+    /// This node's server, once it is running.
     pub server: Arc<OnceLock<Arc<dyn PeerServer>>>,
 }
 
-/// The handler of the peer port.
+/// The handler for the peer port.
 #[derive(Clone)]
 pub struct Dispatcher {
     services: Arc<Services>,
 }
 
 impl Dispatcher {
-    /// Lets `services` answer.
     pub fn new(services: Services) -> Dispatcher {
         Dispatcher { services: Arc::new(services) }
     }
 }
 
-impl Handler for Dispatcher {
+impl PeerHandler for Dispatcher {
     fn handle(&self, incoming: PeerIncoming) -> BoxFuture<'static, Bytes> {
-        // Calls come this way: they do not carry the room for everything else that is asked.
-        if let (Ok(Kind::Server | Kind::Attempt), Some(from), Some(server)) =
+        // Fast path for calls, which avoids allocating the large future that handles all other requests.
+        if let (Ok(MessageKind::Server | MessageKind::Attempt), Some(from), Some(server)) =
             (envelope::kind(&incoming.body), incoming.from, self.services.server.get())
         {
-            return server.answer(from, incoming.body);
+            return server.handle_request(from, incoming.body);
         }
         let services = self.services.clone();
-        Box::pin(async move { services.answer(incoming).await })
+        Box::pin(async move { services.handle_request(incoming).await })
     }
 
     fn deliver(&self, incoming: PeerIncoming) -> BoxFuture<'static, ()> {
         let services = self.services.clone();
         Box::pin(async move {
             if let Some(from) = incoming.from {
-                services.take(from, &incoming.body).await;
+                services.handle_message(from, &incoming.body).await;
             }
         })
     }
 
     fn tunnel(&self, from: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()> {
         match self.services.server.get() {
-            Some(server) if !self.services.admission.is_gone(from) => server.tunnel(from, tunnel),
-            // Closed without an answer: who has opened it tries again.
+            Some(server) if !self.services.admission.is_fully_removed(from) => server.tunnel(from, tunnel),
+            // Close without a response. The peer retries.
             _ => Box::pin(std::future::ready(())),
         }
     }
 }
 
 impl Services {
-    async fn answer(&self, incoming: PeerIncoming) -> Bytes {
+    async fn handle_request(&self, incoming: PeerIncoming) -> Bytes {
         let PeerIncoming { from, class, body, .. } = incoming;
         let kind = match envelope::kind(&body) {
             Ok(kind) => kind,
@@ -117,119 +108,133 @@ impl Services {
                 return Bytes::new();
             }
         };
-        let answered = match (kind, from) {
-            (Kind::Join, _) => self.join(from, body).await,
-            (Kind::Meet, None) => match &self.welcome {
-                Some(welcome) => welcome.answer(&body).await,
+        let result = match (kind, from) {
+            (MessageKind::Join, _) => self.join(from, body).await,
+            (MessageKind::Discovery, None) => match &self.discovery {
+                Some(responder) => responder.handle_request(&body).await,
                 None => Ok(Bytes::new()),
             },
             (_, None) => Ok(Bytes::new()),
-            (Kind::Attach, Some(from)) => self.attach(from, &body).await,
-            (Kind::Write, Some(from)) if self.admission.is_gone(from) => {
+            (MessageKind::Attach, Some(from)) => self.attach(from, &body).await,
+            (MessageKind::Write, Some(from)) if self.admission.is_fully_removed(from) => {
                 let why = "this node was removed from the cluster: send the request to another node";
-                envelope::encode(Kind::WriteReply, &Err::<(), _>(WriteError::Unknown(why.into())))
+                envelope::encode(MessageKind::WriteReply, &Err::<(), _>(WriteError::Unknown(why.into())))
             }
-            (kind, Some(from)) if self.admission.is_gone(from) => {
+            (kind, Some(from)) if self.admission.is_fully_removed(from) => {
                 tracing::warn!(%from, ?kind, "ignoring request from a removed node");
                 Ok(Bytes::new())
             }
-            (Kind::Raft, Some(_)) if class != Class::Join => self.answerer.answer(&body).await,
-            (Kind::Write, Some(_)) => self.writer.answer(&body).await,
-            (Kind::Build, Some(_)) => builds::answer(&body),
-            (Kind::LastHeard, Some(_)) => earlier_leaders::answer(&self.ledger, &body),
-            (Kind::Acknowledged, Some(from)) => self.acknowledged.answer(from, &body),
-            (Kind::StepDown, Some(from)) => self.step_down.answer(from, &body).await,
-            (Kind::Snapshot, Some(from)) if class == Class::Bulk => self.arrivals.answer(from, &body).await,
-            // It has only just started; else the dispatcher has passed it on.
-            (Kind::Server | Kind::Attempt, Some(_)) => Ok(Bytes::new()),
+            (MessageKind::Raft, Some(_)) if class != TrafficClass::Join => {
+                self.raft_server.handle_request(&body).await
+            }
+            (MessageKind::Write, Some(_)) => self.writer.handle_request(&body).await,
+            (MessageKind::Build, Some(_)) => builds::handle_request(&body),
+            (MessageKind::LastHeard, Some(_)) => earlier_leaders::handle_request(&self.ledger, &body),
+            (MessageKind::Acknowledged, Some(from)) => self.acknowledged.handle_request(from, &body),
+            (MessageKind::StepDown, Some(from)) => self.step_down.handle_request(from, &body).await,
+            (MessageKind::Snapshot, Some(from)) if class == TrafficClass::Bulk => {
+                self.arrivals.handle_request(from, &body).await
+            }
+            // The server has not started yet. Otherwise the dispatcher would have forwarded the request.
+            (MessageKind::Server | MessageKind::Attempt, Some(_)) => Ok(Bytes::new()),
             (kind, Some(from)) => {
                 tracing::warn!(%from, ?kind, "unexpected request type from peer");
                 Ok(Bytes::new())
             }
         };
-        answered.unwrap_or_else(|error| {
+        result.unwrap_or_else(|error| {
             tracing::warn!(?from, ?kind, %error, "cannot decode message from peer");
             Bytes::new()
         })
     }
 
-    async fn take(&self, from: NodeId, body: &Bytes) {
+    async fn handle_message(&self, from: NodeId, body: &Bytes) {
         let incoming = match envelope::kind(body) {
-            Ok(Kind::Shard) => envelope::decode(Kind::Shard, body).map(|m| Incoming::Protocol(from, m)),
-            Ok(Kind::News) => envelope::decode(Kind::News, body).map(|news| Incoming::News(from, news)),
-            Ok(kind) => Err(envelope::EnvelopeError::OtherKind { found: kind as u8, expected: None }),
+            Ok(MessageKind::Shard) => {
+                envelope::decode(MessageKind::Shard, body).map(|m| ShellMessage::Protocol(from, m))
+            }
+            Ok(MessageKind::MemberStatus) => envelope::decode(MessageKind::MemberStatus, body)
+                .map(|update| ShellMessage::Update(from, update)),
+            Ok(kind) => Err(envelope::EnvelopeError::UnexpectedKind { found: kind as u8, expected: None }),
             Err(error) => Err(error),
         };
         match incoming {
             Ok(incoming) => {
                 match &incoming {
-                    Incoming::Protocol(_, PeerMessage::ToLeader(ToLeader::Renew { boot, .. })) => {
-                        self.boots.heard(from, *boot);
+                    ShellMessage::Protocol(_, PeerMessage::ToLeader(ToLeader::Renew { boot, .. })) => {
+                        self.boots.record_renewal(from, *boot);
                     }
-                    Incoming::Protocol(_, PeerMessage::ToLeader(ToLeader::Leaving { boot })) => {
-                        self.boots.ends(from, *boot);
+                    ShellMessage::Protocol(_, PeerMessage::ToLeader(ToLeader::Leaving { boot })) => {
+                        self.boots.record_stopping(from, *boot);
                     }
                     _ => {}
                 }
-                // The shell is gone only when the node is ending.
+                // The shell is gone only when the node is shutting down.
                 let _ = self.shell.send(incoming).await;
             }
             Err(error) => tracing::warn!(%from, %error, "cannot decode message from peer"),
         }
     }
 
-    /// Lets a stranger in, or passes it on to the leader; a member passes strangers on, the leader never does.
+    /// Admits an unjoined node, or forwards its request to the leader. Only requests that come directly from
+    /// an unjoined node are forwarded.
     async fn join(&self, from: Option<NodeId>, body: Bytes) -> Result<Bytes, envelope::EnvelopeError> {
-        let verdict: Result<Joined, JoinRefusal> = match self.writer.leader() {
+        let verdict: Result<JoinResponse, JoinRejection> = match self.writer.leader() {
             Some(leader) if leader == self.me => {
-                self.admission.join(envelope::decode(Kind::Join, &body)?).await
+                self.admission.join(envelope::decode(MessageKind::Join, &body)?).await
             }
             Some(leader) if from.is_none() => {
-                match self.peers.request_control(leader, body, crate::control_log::writer::WRITE_WAIT).await {
-                    Ok(answer) if !answer.is_empty() => return Ok(answer),
-                    _ => Err(JoinRefusal::NotNow("the leader is not responding".into())),
+                match self
+                    .peers
+                    .request_control(leader, body, crate::control_log::writer::WRITE_TIMEOUT)
+                    .await
+                {
+                    Ok(reply) if !reply.is_empty() => return Ok(reply),
+                    _ => Err(JoinRejection::NotNow("the leader is not responding".into())),
                 }
             }
-            _ => Err(JoinRefusal::NotNow("the cluster has no leader".into())),
+            _ => Err(JoinRejection::NotNow("the cluster has no leader".into())),
         };
-        envelope::encode(Kind::JoinReply, &verdict)
+        envelope::encode(MessageKind::JoinReply, &verdict)
     }
 
-    /// Why a node that has lost its logs need not wait for a leader, if that is so.
-    fn lost_for_good(
+    /// Returns a permanent rejection if a node that lost its logs should not wait for a leader.
+    fn check_unrecoverable(
         &self,
         from: NodeId,
         body: &Bytes,
-    ) -> Result<Option<JoinRefusal>, envelope::EnvelopeError> {
-        let request: AttachRequest = envelope::decode(Kind::Attach, body)?;
-        Ok(if request.logs == Logs::Lost { self.admission.hopeless(from) } else { None })
+    ) -> Result<Option<JoinRejection>, envelope::EnvelopeError> {
+        let request: AttachRequest = envelope::decode(MessageKind::Attach, body)?;
+        Ok(if request.logs == LogStatus::Lost { self.admission.reject_if_sole_voter(from) } else { None })
     }
 
     async fn attach(&self, from: NodeId, body: &Bytes) -> Result<Bytes, envelope::EnvelopeError> {
-        let verdict: Result<(), JoinRefusal> = if self.writer.leader() == Some(self.me) {
-            let alive = self.boots.alive(from);
-            let request: AttachRequest = envelope::decode(Kind::Attach, body)?;
-            let follows = request.logs == Logs::Lost && join::reads_vote(&request.member);
-            // Who is in the control group, and who was removed, is read from the newest log: another node may lead, and have changed it.
-            let newest = request.logs == Logs::Lost || !self.admission.is_member(from);
-            if newest && self.raft.ensure_linearizable().await.is_err() {
-                Err(JoinRefusal::NotNow(
+        let verdict: Result<(), JoinRejection> = if self.writer.leader() == Some(self.me) {
+            let alive = self.boots.live_boot(from);
+            let request: AttachRequest = envelope::decode(MessageKind::Attach, body)?;
+            let send_vote =
+                request.logs == LogStatus::Lost && join::supports_vote_in_response(&request.member);
+            // Raft membership and removals need a linearizable read, because another leader may have changed
+            // them.
+            let needs_fresh_read = request.logs == LogStatus::Lost || !self.admission.is_member(from);
+            if needs_fresh_read && self.raft.ensure_linearizable().await.is_err() {
+                Err(JoinRejection::NotNow(
                     "the contacted node is not the leader or cannot reach a quorum".into(),
                 ))
             } else {
                 match self.admission.attach(from, request, alive).await {
-                    Ok(()) if follows => {
+                    Ok(()) if send_vote => {
                         let vote = self.raft.metrics().borrow().vote;
-                        return envelope::encode(Kind::AttachReply, &Ok::<_, JoinRefusal>(vote));
+                        return envelope::encode(MessageKind::AttachReply, &Ok::<_, JoinRejection>(vote));
                     }
                     verdict => verdict,
                 }
             }
-        } else if let Some(hopeless) = self.lost_for_good(from, body)? {
-            Err(hopeless)
+        } else if let Some(rejection) = self.check_unrecoverable(from, body)? {
+            Err(rejection)
         } else {
-            Err(JoinRefusal::NotNow("the contacted node is not the leader".into()))
+            Err(JoinRejection::NotNow("the contacted node is not the leader".into()))
         };
-        envelope::encode(Kind::AttachReply, &verdict)
+        envelope::encode(MessageKind::AttachReply, &verdict)
     }
 }

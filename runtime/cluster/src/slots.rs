@@ -1,16 +1,18 @@
-//! Who uses which register of the write-ahead log. Numbers are never used twice.
+//! The assignment of the write-ahead log's registers. Numbers are never reused.
 
 /// openraft's vote.
 pub(crate) const VOTE: u64 = 1;
-/// openraft's last committed entry, as far as known.
+/// openraft's last known committed entry.
 pub(crate) const COMMITTED: u64 = 2;
-/// The last entry of the control log that was given up.
+/// The last entry that was purged from the control log.
 pub(crate) const PURGED: u64 = 3;
-/// Seals of shards: one register a shard, from here on.
+/// The first of the seal registers, one per shard.
 pub(crate) const SEALS: u64 = 1 << 32;
-/// How often `state.db` was made durable: one that has counted fewer checkpoints has lost data.
+/// The number of times that `state.db` was made durable. A database that has counted fewer checkpoints has
+/// lost data.
 pub(crate) const STATE_CHECKPOINTS: u64 = 4;
-/// The identity of this disk's replicas, where it is another than that of the write-ahead log: their state was lost once.
+/// The disk id of this node's replicas, if it differs from that of the write-ahead log because their state
+/// was once lost.
 pub(crate) const DISK: u64 = 5;
-/// Which copy of a shard's state is in use: one register a shard, from here on.
+/// The first of the registers that name the active copy of a shard's state, one per shard.
 pub(crate) const STATES: u64 = 2 << 32;

@@ -1,11 +1,11 @@
-//! Starting a node: from a data directory and a few addresses to a member of a cluster that keeps the protocol.
+//! Node startup: turns a data directory and a few addresses into a running cluster member.
 
-mod control_group;
-mod founding;
+mod bootstrap;
+mod cluster_join;
 mod gossip;
-mod joining;
-mod on_disk;
+mod raft_group;
 mod recovery;
+mod storage;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,80 +19,79 @@ use shardloom_sharding::plan::PlanSettings;
 use shardloom_sharding::protocol::leader::{LeaderCore, LeaderSettings};
 use shardloom_sharding::protocol::node::NodeCore;
 use shardloom_sharding::protocol::timing::Timing;
-use shardloom_store::{DiskSpace, SpaceMarks, Wal, WalOptions};
+use shardloom_store::{DiskSpace, SpaceWatermarks, Wal, WalOptions};
 use shardloom_transport::{JoinToken, PeerNet, PeerOptions};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::ClusterError;
 use crate::blocking::blocking;
-use crate::certificates::renewal::RenewalKeeper;
+use crate::certificates::renewal::CertificateRenewer;
+use crate::control_log::level_raiser::LevelRaiser;
 use crate::control_log::limits::ControlLimits;
-use crate::control_log::raising::LevelRaiser;
+use crate::discovery::DiscoveryConfig;
+use crate::discovery::first_entries::FirstEntries;
+use crate::discovery::responder::{DiscoveryResponder, ResponderParts};
+use crate::discovery::rounds::DiscoveryOutcome;
+use crate::discovery::unjoined::discover;
 use crate::formats;
 use crate::gossip::GossipTiming;
 use crate::handle::Cluster;
-use crate::leading::inputs::Leading;
-use crate::leading::standing::StandingCell;
-use crate::meeting::Meeting;
-use crate::meeting::first_entries::FirstEntries;
-use crate::meeting::rounds::Met;
-use crate::meeting::stranger::meet;
-use crate::meeting::welcome::{Welcome, WelcomeParts};
-use crate::membership::addresses::AddressKeeper;
-use crate::membership::admission::{Admission, Leavers, TokenBook, Watch};
-use crate::membership::upkeep::MembershipKeeper;
+use crate::leadership::inputs::LeaderDriver;
+use crate::leadership::status::StatusCell;
+use crate::membership::addresses::AddressTracker;
+use crate::membership::admission::{Admission, FreshnessMonitor, JoinTokenTracker, PendingEvictions};
+use crate::membership::upkeep::MembershipMonitor;
 use crate::nodes::identity::{IdentityStore, SharedIdentity};
-use crate::nodes::join::JoinPauses;
+use crate::nodes::join::JoinBackoff;
 use crate::nodes::outbox::Outbox;
 use crate::nodes::peers::Peers;
 use crate::raft::voting_right::VotingRight;
-use crate::raft::{Applied, AppliedEvent, Raft, RaftTiming, WritePause};
+use crate::raft::{AppliedEvent, Raft, RaftTiming, SharedAppliedState, WritePause};
 use crate::service::{Dispatcher, Services};
 use crate::shards::log_ends::LogEnds;
 use crate::shards::seals::Seals;
 use crate::shards::serving::ServingTable;
 use crate::shards::shard_logs::ShardLogs;
 use crate::shards::shell::{Shell, ShellParts};
-use crate::shards::space_watch;
+use crate::shards::space_monitor;
 use crate::shards::state::{self, SnapshotSender, SnapshotSource, StateLinks, StateOptions, StateWorkers};
-use crate::voting::candidacy::Candidacy;
-use crate::voting::group::GroupKeeper;
+use crate::voting::candidacy::ElectionGate;
+use crate::voting::group::VoterReconciler;
 use crate::voting::observer::GroupObserver;
 use crate::voting::reachability::ReachabilityReporter;
-use crate::voting::step_down::StepDown;
-use control_group::{Group, start_group, wait_for_state};
+use crate::voting::step_down::LeadershipTransfer;
+use cluster_join::{become_reachable, open_databases};
 use gossip::start_gossip;
-use joining::{become_reachable, open_databases};
-use on_disk::{OnDisk, Opened};
-use shardloom_control::{Addresses, JoinPolicy, Member, MemberStanding};
+use raft_group::{RaftGroup, start_raft_group, wait_for_state};
+use shardloom_control::{Addresses, JoinPolicy, Member, MembershipState};
+use storage::{NodeStorage, OpenedStorage};
 
-/// How a node that belongs to no cluster yet finds one. A member ignores it.
+/// Determines how a node that belongs to no cluster finds one. An existing member ignores it.
 #[derive(Clone, Debug)]
-pub enum Beginning {
-    /// Make a new cluster.
+pub enum StartMode {
+    /// Create a new cluster.
     Bootstrap {
-        /// Shards, for ever.
+        /// The number of shards, which never changes.
         shards: u32,
-        /// Replicas of a shard, where there are nodes enough.
+        /// The number of replicas per shard, if there are enough nodes.
         replicas: u32,
-        /// Whether a token is enough to join.
+        /// Whether a token is sufficient to join.
         join_policy: JoinPolicy,
         /// Digest of the admin token.
         admin_token: Digest,
     },
-    /// Join the cluster that somebody at these addresses belongs to.
+    /// Join the cluster of a node at one of these addresses.
     Join {
-        /// Peer addresses, host:port.
+        /// Peer addresses (host:port).
         addresses: Vec<String>,
-        /// The token.
         token: JoinToken,
     },
-    /// Neither: the data directory must belong to a cluster.
-    Return,
+    /// Restart as a member. The data directory must already belong to a cluster.
+    Restart,
 }
 
-/// What a node is told.
+/// The configuration of a node.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     /// The data directory.
@@ -101,103 +100,98 @@ pub struct ClusterOptions {
     pub listen_peer: SocketAddr,
     /// UDP port for gossip.
     pub listen_gossip: SocketAddr,
-    /// Where the others find this node's services.
+    /// The addresses at which others reach this node's services.
     pub addresses: Addresses,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: String,
-    /// How much it can bear.
+    /// The load that the node can handle.
     pub capacity: u32,
-    /// Its labels.
     pub labels: BTreeMap<String, String>,
-    /// Peer addresses, host:port, where members may be: all of those that this node knows may have moved.
-    pub known: Vec<String>,
-    /// Whom to meet if the data directory is new and `beginning` says nothing, and whom to welcome afterwards.
-    pub meeting: Option<Meeting>,
-    /// What to do if the data directory is new.
-    pub beginning: Beginning,
-    /// How long to pause between tries to join.
-    pub join_pauses: JoinPauses,
-    /// For how long to listen, before a cluster is made, whether another one expects a member here.
-    pub listen_first: Duration,
-    /// The spans of time of the shard protocol.
+    /// Peer addresses (host:port) to try for other members, in case all known members have moved.
+    pub seed_peers: Vec<String>,
+    /// The discovery configuration. It is used to find a cluster if the data directory is new and
+    /// `start_mode` names none, and afterwards to answer new nodes.
+    pub discovery: Option<DiscoveryConfig>,
+    /// The action to take if the data directory is new.
+    pub start_mode: StartMode,
+    /// The backoff between attempts to join.
+    pub join_backoff: JoinBackoff,
+    /// How long to listen before bootstrapping, to detect an existing cluster that expects a member at this
+    /// address.
+    pub bootstrap_listen_time: Duration,
+    /// The timing of the shard protocol.
     pub timing: Timing,
-    /// The timing of the control group.
+    /// The timing of the Raft group.
     pub raft: RaftTiming,
     /// The timing of gossip.
     pub gossip: GossipTiming,
     /// The limits of the write-ahead log.
     pub wal: WalOptions,
-    /// How much room the disk must have.
-    pub space: SpaceMarks,
+    /// The free space that the disk must have.
+    pub space: SpaceWatermarks,
     /// The limits of the control state.
     pub limits: ControlLimits,
 }
 
-/// Messages from peers that wait for the shell at most; beyond that their streams are not read on.
+/// Maximum number of peer messages queued for the shell. Beyond that, their streams are not read.
 const INCOMING_MAX: usize = 1_024;
-/// How far the weight of a node may be from its share before shards move, in percent, until the leader has read the settings.
+/// The deviation of a node's weight from its share that starts rebalancing, in percent. Used until the leader
+/// has read the settings.
 const BALANCE_THRESHOLD_PERCENT: u32 = 10;
-/// Shards that may learn at once per node until the leader has read the settings.
+/// The number of shards that a node copies at a time. Used until the leader has read the settings.
 const MOVES_IN_FLIGHT: usize = 1;
 
-/// Starts a node, joins or bootstraps if need be, and returns when it takes part.
-///
-/// # Errors
-///
-/// The disk, a port or the cluster refuses; the text says what to do.
+/// Starts a node, joining or bootstrapping a cluster if necessary. Returns once the node participates in the
+/// cluster. Errors say how to fix the problem.
 ///
 /// # Cancel safety
 ///
-/// Dropped before the end, it is as if the node had crashed while it started.
+/// Dropping the future is equivalent to a crash during startup.
 pub async fn start(options: ClusterOptions) -> Result<Cluster, ClusterError> {
     start_with(options, StateOptions::default()).await
 }
 
-/// Like [`start`], with other bounds for the states of shards.
-///
-/// # Errors
-///
-/// As [`start`].
+/// Like [`start`], with custom limits for shard state.
 ///
 /// # Cancel safety
 ///
-/// As [`start`].
+/// Same as [`start`].
 pub async fn start_with(options: ClusterOptions, state: StateOptions) -> Result<Cluster, ClusterError> {
     let (data, wal, marks) = (options.data.clone(), options.wal.clone(), options.space);
-    let on_disk = blocking(move || OnDisk::open(&data, wal, marks)).await?;
+    let storage = blocking(move || NodeStorage::open(&data, wal, marks)).await?;
     let mut options = options;
     let mut first = None;
-    if let Some(meeting) = options.meeting.as_ref().filter(|_| on_disk.identity.cluster().is_none()) {
-        let member = describe(&options, on_disk.identity.node(), on_disk.recovery.disk);
-        match meet(meeting, options.listen_peer, &on_disk.identity, member).await? {
-            Met::New(entries) => first = Some(entries),
-            Met::Existing(token, addresses) => {
+    if let Some(discovery) = options.discovery.as_ref().filter(|_| storage.identity.cluster().is_none()) {
+        let member = local_member(&options, storage.identity.node(), storage.recovery.disk);
+        match discover(discovery, options.listen_peer, &storage.identity, member).await? {
+            DiscoveryOutcome::New(entries) => first = Some(entries),
+            DiscoveryOutcome::Existing(token, addresses) => {
                 let addresses = addresses.iter().map(ToString::to_string).collect();
-                options.beginning = Beginning::Join { addresses, token };
+                options.start_mode = StartMode::Join { addresses, token };
             }
         }
     }
     if first.is_none() {
-        check_cluster(&on_disk.identity, &options.beginning)?;
+        check_cluster(&storage.identity, &options.start_mode)?;
     }
-    if on_disk.identity.cluster().is_none() && matches!(options.beginning, Beginning::Bootstrap { .. }) {
-        founding::is_free(options.listen_peer, options.listen_first).await?;
+    if storage.identity.cluster().is_none() && matches!(options.start_mode, StartMode::Bootstrap { .. }) {
+        bootstrap::check_address_unclaimed(options.listen_peer, options.bootstrap_listen_time).await?;
     }
-    let secret = on_disk.identity.endpoint_secret()?;
+    let secret = storage.identity.endpoint_secret()?;
     let net = PeerNet::bind_with_secret(options.listen_peer, secret, PeerOptions::default())?;
-    let assembled = assemble(&options, state, on_disk, net.clone(), first).await;
+    let assembled = assemble(&options, state, storage, net.clone(), first).await;
     if assembled.is_err() {
         net.close().await;
     }
     assembled
 }
 
-fn check_cluster(identity: &IdentityStore, beginning: &Beginning) -> Result<(), ClusterError> {
-    match (identity.cluster(), beginning) {
-        (Some(ours), Beginning::Join { token, .. }) if token.cluster() != ours => {
+fn check_cluster(identity: &IdentityStore, start_mode: &StartMode) -> Result<(), ClusterError> {
+    match (identity.cluster(), start_mode) {
+        (Some(ours), StartMode::Join { token, .. }) if token.cluster() != ours => {
             Err(ClusterError::OtherCluster { ours, theirs: token.cluster() })
         }
-        (None, Beginning::Return) => Err(ClusterError::Nowhere),
+        (None, StartMode::Restart) => Err(ClusterError::NoCluster),
         _ => Ok(()),
     }
 }
@@ -205,44 +199,51 @@ fn check_cluster(identity: &IdentityStore, beginning: &Beginning) -> Result<(), 
 async fn assemble(
     options: &ClusterOptions,
     state_options: StateOptions,
-    on_disk: OnDisk,
+    storage: NodeStorage,
     net: PeerNet,
     first: Option<FirstEntries>,
 ) -> Result<Cluster, ClusterError> {
-    let node = on_disk.identity.node();
-    let peers = Arc::new(Peers::new(node, net.clone(), options.known.clone()));
-    let welcome =
-        options.meeting.as_ref().map(|meeting| WelcomeParts::make(meeting, &on_disk.identity, &net));
-    let welcome = welcome.transpose()?;
-    if let Some(known) = on_disk.identity.credentials()? {
-        net.set_credentials(&known)?;
+    let node = storage.identity.node();
+    let peers = Arc::new(Peers::new(node, net.clone(), options.seed_peers.clone()));
+    let responder = options
+        .discovery
+        .as_ref()
+        .map(|discovery| ResponderParts::prepare(discovery, &storage.identity, &net));
+    let responder = responder.transpose()?;
+    if let Some(credentials) = storage.identity.credentials()? {
+        net.set_credentials(&credentials)?;
     }
-    let Opened { on_disk, snapshots, state } = open_databases(options, on_disk, &peers).await?;
-    let OnDisk { dir, space, mark, wal, recovery, mut identity, .. } = on_disk;
+    let OpenedStorage { storage, snapshots, state } = open_databases(options, storage, &peers).await?;
+    let NodeStorage { dir, space, mark, wal, recovery, mut identity, .. } = storage;
     if let Some(first) = first {
-        net.set_identity(&first.begin(&mut identity, &snapshots)?)?;
+        net.set_identity(&first.install(&mut identity, &snapshots)?)?;
     }
-    let member = describe(options, node, state.disk);
+    let member = local_member(options, node, state.disk);
     recovery::ensure_snapshot(&wal, &snapshots, &mark, &identity, &peers).await?;
-    let log_end = control_group::log_end(&wal).await?;
+    let log_end = raft_group::log_end(&wal).await?;
     become_reachable(options, &mut identity, &net, &peers, &snapshots, &member, (recovery.boot, log_end))
         .await?;
-    let taken_anew = identity.taken_anew()?;
-    let voting_right = Arc::new(VotingRight::new(taken_anew.is_none()));
+    let readmission = identity.pending_rejoin()?;
+    let voting_right = Arc::new(VotingRight::new(readmission.is_none()));
     let mut group =
-        start_group(options, node, &wal, (&snapshots, mark), peers.clone(), &voting_right).await?;
-    if let Beginning::Bootstrap { .. } = options.beginning
+        start_raft_group(options, node, &wal, (&snapshots, mark), peers.clone(), &voting_right).await?;
+    if let StartMode::Bootstrap { .. } = options.start_mode
         && identity.cluster().is_none()
     {
-        let signed = founding::found(options, &group, &identity, &member).await?;
+        let signed = bootstrap::bootstrap_cluster(options, &group, &identity, &member).await?;
         net.set_identity(&identity.become_member(signed)?)?;
     }
-    let cluster = identity.cluster().ok_or(ClusterError::Nowhere)?;
+    let cluster = identity.cluster().ok_or(ClusterError::NoCluster)?;
     let serving = Arc::new(ServingTable::default());
-    let standing = Arc::new(StandingCell::default());
-    let tokens = Arc::new(TokenBook::default());
-    let leavers = Arc::new(Leavers::default());
-    let watch = Watch::new((node, group.old_until), group.applied.clone(), serving.clone(), standing.clone());
+    let status = Arc::new(StatusCell::default());
+    let tokens = Arc::new(JoinTokenTracker::default());
+    let leavers = Arc::new(PendingEvictions::default());
+    let watch = FreshnessMonitor::new(
+        (node, group.startup_log_index),
+        group.applied.clone(),
+        serving.clone(),
+        status.clone(),
+    );
     let writer = group.writer();
     let observer = Arc::new(GroupObserver::new(
         (node, recovery.boot),
@@ -252,7 +253,7 @@ async fn assemble(
         group.boots.clone(),
         leavers.clone(),
     ));
-    let step_down = StepDown::new(
+    let step_down = LeadershipTransfer::new(
         (group.raft.clone(), group.pause.clone()),
         peers.clone(),
         observer.clone(),
@@ -271,11 +272,12 @@ async fn assemble(
         raft: group.raft.clone(),
         ledger: group.ledger.clone(),
         acknowledged: group.acknowledged.clone(),
-        answerer: group.answerer(voting_right.clone(), snapshots),
+        raft_server: group.raft_server(voting_right.clone(), snapshots),
         peers: peers.clone(),
         writer: writer.clone(),
-        welcome: welcome
-            .map(|parts| Welcome::new(parts, writer.clone(), group.applied.clone(), tokens.clone())),
+        discovery: responder.map(|parts| {
+            DiscoveryResponder::new(parts, writer.clone(), group.applied.clone(), tokens.clone())
+        }),
         admission: Admission::new(
             writer.clone(),
             group.applied.clone(),
@@ -291,13 +293,13 @@ async fn assemble(
     })))?;
     let (applied, links) = (group.applied.clone(), serving.clone());
     let membership =
-        MembershipKeeper::new(member, recovery.boot, peers.clone(), links, applied, writer.clone());
+        MembershipMonitor::new(member, recovery.boot, peers.clone(), links, applied, writer.clone());
     let shard_count = tokio::select! {
-        told = wait_for_state(&mut group, &peers, node) => told?,
-        // A newcomer that is removed before the control log has come to it would wait for ever.
-        removed = membership.ended() => return Err(removed),
+        step_down_handle = wait_for_state(&mut group, &peers, node) => step_down_handle?,
+        // A new node that is removed before it receives the control log would wait forever.
+        removed = membership.run() => return Err(removed),
     };
-    serving.size(shard_count);
+    serving.init(shard_count);
     let gossip = start_gossip(options, cluster, node, recovery.boot, &identity, &group.applied).await?;
     let mut tasks = JoinSet::new();
     let seals = Arc::new(Seals::read(&wal, shard_count)?);
@@ -307,8 +309,8 @@ async fn assemble(
             unflushed: state.unflushed.clone(),
             seals: seals.clone(),
             peers: peers.clone(),
-            pace: state.pace.clone(),
-            news: state.tell.clone(),
+            rate_limiter: state.pace.clone(),
+            events: state.event_sender.clone(),
         },
         requests,
     };
@@ -323,7 +325,7 @@ async fn assemble(
             state,
             seals,
             serving: serving.clone(),
-            standing: standing.clone(),
+            status: status.clone(),
             space: space.clone(),
             outbox: Outbox::new(peers.clone()),
             events: group.events,
@@ -332,9 +334,9 @@ async fn assemble(
     )?;
     net.threads().spawn_shared(&mut tasks, shell.run());
     tasks.spawn(async move { Ok(flusher.run().await?) });
-    let (seen, log) = (space.clone(), wal.clone());
+    let (watched_space, log) = (space.clone(), wal.clone());
     tasks.spawn(async move {
-        space_watch::watch(seen, log).await;
+        space_monitor::watch(watched_space, log).await;
         Ok(())
     });
     tasks.spawn(async move {
@@ -346,7 +348,7 @@ async fn assemble(
         reporter.run().await;
         Ok(())
     });
-    let keeper = GroupKeeper::new(group.raft.clone(), observer, step_down.clone(), tokens.clone());
+    let keeper = VoterReconciler::new(group.raft.clone(), observer, step_down.clone(), tokens.clone());
     tasks.spawn(async move {
         keeper.run().await;
         Ok(())
@@ -359,26 +361,26 @@ async fn assemble(
     tasks.spawn(group.quota.measure());
     let outdated = group.outdated.clone();
     tasks.spawn(async move { Err(outdated.wait().await.into()) });
-    let (told, data) = (step_down.clone(), options.data.clone());
+    let (step_down_handle, data) = (step_down.clone(), options.data.clone());
     tasks.spawn(async move {
-        told.old_log().await;
+        step_down_handle.wait_for_stale_log().await;
         Err(ClusterError::OldCopy { data })
     });
     let (applied, identity) = (group.applied.clone(), SharedIdentity::new(identity));
-    if let Some(awaited) = taken_anew {
+    if let Some(awaited) = readmission {
         let (raft, disks) = (group.raft.clone(), (awaited, me.disk));
-        let candidacy = Candidacy::new(node, disks, raft, applied.clone(), identity.clone(), voting_right);
+        let candidacy = ElectionGate::new(node, disks, raft, applied.clone(), identity.clone(), voting_right);
         tasks.spawn(candidacy.run());
     }
-    let renewals = RenewalKeeper::new(node, applied.clone(), writer.clone(), net, identity.clone());
+    let renewals = CertificateRenewer::new(node, applied.clone(), writer.clone(), net, identity.clone());
     tasks.spawn(renewals.run());
-    tasks.spawn(async move { Err(membership.ended().await) });
-    let (greeter, known) = (gossip.greeter(), applied.clone());
+    tasks.spawn(async move { Err(membership.run().await) });
+    let (greeter, credentials) = (gossip.prober(), applied.clone());
     tasks.spawn(async move {
-        greeter.run(node, &known).await;
+        greeter.run(node, &credentials).await;
         Ok(())
     });
-    let addresses = AddressKeeper::new(applied, peers.clone(), tokens.clone(), watch, identity, &gossip);
+    let addresses = AddressTracker::new(applied, peers.clone(), tokens.clone(), watch, identity, &gossip);
     tasks.spawn(addresses.run());
     Ok(Cluster {
         me: node,
@@ -392,7 +394,7 @@ async fn assemble(
         serving,
         states,
         log_ends,
-        standing,
+        status,
         space,
         writer,
         tokens,
@@ -405,28 +407,28 @@ async fn assemble(
     })
 }
 
-fn describe(options: &ClusterOptions, node: NodeId, disk: DiskId) -> Member {
+fn local_member(options: &ClusterOptions, node: NodeId, disk: DiskId) -> Member {
     Member {
         node,
         disk,
         addresses: options.addresses.clone(),
         zone: options.zone.clone(),
         capacity: options.capacity,
-        labels: formats::labelled(options.labels.clone()),
-        standing: MemberStanding::Active,
+        labels: formats::with_level_label(options.labels.clone()),
+        standing: MembershipState::Active,
     }
 }
 
-struct GroupParts {
+struct RaftGroupParts {
     raft: Raft,
     pause: WritePause,
-    applied: Arc<Applied>,
-    leading: Leading,
+    applied: Arc<SharedAppliedState>,
+    leading: LeaderDriver,
 }
 
-fn group_parts(me: NodeId, group: &Group) -> GroupParts {
-    let leading = Leading::new(me, group.peers.clone(), group.ledger.clone());
-    GroupParts {
+fn group_parts(me: NodeId, group: &RaftGroup) -> RaftGroupParts {
+    let leading = LeaderDriver::new(me, group.peers.clone(), group.ledger.clone());
+    RaftGroupParts {
         raft: group.raft.clone(),
         pause: group.pause.clone(),
         applied: group.applied.clone(),
@@ -438,11 +440,11 @@ struct ShellLinks {
     state: StateLinks,
     seals: Arc<Seals>,
     serving: Arc<ServingTable>,
-    standing: Arc<StandingCell>,
+    status: Arc<StatusCell>,
     space: DiskSpace,
     outbox: Outbox,
     events: mpsc::Receiver<AppliedEvent>,
-    incoming: mpsc::Receiver<crate::shards::shell::Incoming>,
+    incoming: mpsc::Receiver<crate::shards::shell::ShellMessage>,
 }
 
 fn make_shell(
@@ -451,7 +453,7 @@ fn make_shell(
     me: Replica,
     boot: Boot,
     shard_count: u32,
-    group: GroupParts,
+    group: RaftGroupParts,
     links: ShellLinks,
 ) -> Result<Shell, ClusterError> {
     let replicas = {
@@ -478,10 +480,10 @@ fn make_shell(
         raft: group.raft,
         pause: group.pause,
         serving: links.serving,
-        standing: links.standing,
+        status: links.status,
         space: links.space,
         outbox: links.outbox,
-        leading: group.leading,
+        driver: group.leading,
         events: links.events,
         incoming: links.incoming,
         me: me.node,

@@ -1,4 +1,4 @@
-//! Who may do what through the API: tokens with roles. Their secrets are never written down, only the digests.
+//! Access control for the API: tokens and their roles. Only the digest of a token's secret is stored.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -9,32 +9,32 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
-use crate::level::Level;
+use crate::level::FormatLevel;
 use crate::token_limits::{TOKEN_WORKLOADS_MAX, TokenLimits};
 
-/// Tokens that there may be: a request's token is compared with all of them.
+/// Maximum number of tokens. A request's token is compared with every one of them.
 pub const ACCESS_TOKENS_MAX: usize = 200;
-/// Bytes of a token's name: it stands in tables and in the audit.
+/// Maximum length of a token name, which appears in tables and in the audit log.
 pub const ACCESS_NAME_BYTES_MAX: usize = 64;
-/// The name of the token that a cluster is made with.
+/// The name of the admin token that is created at bootstrap.
 pub const FOUNDER: &str = "founder";
 
-/// What the holder of a token may do. A greater one may do what the lesser ones may.
+/// The permissions of a token. Roles are ordered, and each includes the permissions of all lower roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TokenRole {
-    /// Sees everything but states of shards and tokens, and changes nothing.
+    /// Can read everything except shard state and tokens, and cannot change anything.
     Reader,
-    /// Deploys and undeploys workloads, uploads components, sets the weigher.
+    /// Can deploy and undeploy workloads, upload components and set the weigher.
     Deployer,
-    /// Everything.
+    /// Can do everything.
     Admin,
-    /// Calls workloads that ask for a token, and nothing else. The least of all, though it came last.
+    /// Can only call workloads that require a token. This is the lowest role, although it was added last.
     Caller,
 }
 
 impl Ord for TokenRole {
     fn cmp(&self, other: &TokenRole) -> Ordering {
-        let rank = |role| TokenRole::ALL.iter().position(|one| *one == role);
+        let rank = |role| TokenRole::ALL.iter().position(|other_role| *other_role == role);
         rank(*self).cmp(&rank(*other))
     }
 }
@@ -45,7 +45,7 @@ impl PartialOrd for TokenRole {
     }
 }
 
-/// The text names no role.
+/// The error for an unknown role name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid role {text:?}: expected caller, reader, deployer or admin")]
 pub struct ParseRoleError {
@@ -53,11 +53,10 @@ pub struct ParseRoleError {
 }
 
 impl TokenRole {
-    /// All roles, the one that may do least first.
+    /// All roles, from least to most privileged.
     pub const ALL: [TokenRole; 4] =
         [TokenRole::Caller, TokenRole::Reader, TokenRole::Deployer, TokenRole::Admin];
 
-    /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             TokenRole::Caller => "caller",
@@ -69,11 +68,11 @@ impl TokenRole {
 }
 
 impl TokenRole {
-    /// The level of formats that it needs.
-    pub(crate) fn level(self) -> Level {
+    /// Returns the format level that this role requires.
+    pub(crate) fn level(self) -> FormatLevel {
         match self {
-            TokenRole::Reader | TokenRole::Deployer | TokenRole::Admin => Level(1),
-            TokenRole::Caller => Level(8),
+            TokenRole::Reader | TokenRole::Deployer | TokenRole::Admin => FormatLevel(1),
+            TokenRole::Caller => FormatLevel(8),
         }
     }
 }
@@ -93,64 +92,46 @@ impl FromStr for TokenRole {
     }
 }
 
-/// A token, as the control log knows it.
+/// An API token, as stored in the control state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessToken {
-    /// The sha256 of its secret.
+    /// The SHA-256 of the token's secret.
     pub digest: Digest,
-    /// What its holder may do.
     pub role: TokenRole,
-    /// Index of the entry that made it.
+    /// The index of the entry that created the token.
     pub since: u64,
-    /// What else bounds it. Snapshots have that behind everything else, from level 9 on.
+    /// Restrictions in addition to the role. From level 9, snapshots store them after all other data.
     #[serde(skip)]
     pub limits: Arc<TokenLimits>,
 }
 
 impl AccessToken {
-    /// Whether its holder can administer the cluster for as long as nobody revokes it.
-    fn is_lasting_admin(&self) -> bool {
-        self.role == TokenRole::Admin && self.limits.is_none()
+    /// Returns whether this is a cluster-wide admin token that does not expire.
+    fn is_permanent_admin(&self) -> bool {
+        self.role == TokenRole::Admin && self.limits.is_unrestricted()
     }
 }
 
-/// Why a token is not made or revoked.
+/// The reason why a token could not be created or revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum AccessError {
-    /// The name cannot be one.
     #[error(
         "invalid token name {name:?}: use 1 to {ACCESS_NAME_BYTES_MAX} letters, digits, `-`, `_`, `.` or \
          `@`"
     )]
-    BadName {
-        /// The name that was given.
-        name: String,
-    },
-    /// There is one of that name.
+    BadName { name: String },
     #[error(
         "token {name:?} already exists: choose another name, or revoke it with `shardloom token revoke \
          {name}`"
     )]
-    NameTaken {
-        /// The name that was given.
-        name: String,
-    },
-    /// There is none of that name.
+    NameTaken { name: String },
     #[error("token {name:?} not found: list tokens with `shardloom token list`")]
-    Unknown {
-        /// The name that was given.
-        name: String,
-    },
-    /// There are as many as there may be.
+    Unknown { name: String },
     #[error("the cluster has reached its limit of {ACCESS_TOKENS_MAX} tokens: revoke unused tokens first")]
     TooMany,
-    /// Nobody could administer the cluster without it.
+    /// Revoking the token would leave the cluster without an administrator.
     #[error("{name:?} is the last cluster-wide admin token that does not expire: create another one first")]
-    LastAdmin {
-        /// The name that was given.
-        name: String,
-    },
-    /// It is for more workloads than it may be.
+    LastAdmin { name: String },
     #[error(
         "a token can list at most {TOKEN_WORKLOADS_MAX} workloads: use a prefix pattern such as preview-*"
     )]
@@ -164,19 +145,20 @@ pub struct AccessTokens {
 }
 
 impl AccessTokens {
-    /// Those of a new cluster: the one that it is made with, an admin's.
-    pub fn founded(digest: Digest, index: u64) -> AccessTokens {
+    /// Returns the tokens of a new cluster, which are just the bootstrap admin token.
+    pub fn bootstrap(digest: Digest, index: u64) -> AccessTokens {
         let founder = AccessToken { digest, role: TokenRole::Admin, since: index, limits: Arc::default() };
         AccessTokens { by_name: BTreeMap::from([(FOUNDER.to_owned(), founder)]) }
     }
 
-    /// All of them, in the order of their names.
+    /// Returns all tokens, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &AccessToken)> {
         self.by_name.iter().map(|(name, token)| (name.as_str(), token))
     }
 
-    /// The name and the token whose secret has this sha256. Takes the same time whichever it is, and where the difference is.
-    pub fn holder(&self, sha256: &[u8; 32]) -> Option<(&str, &AccessToken)> {
+    /// Returns the name and token whose secret has this SHA-256. Runs in constant time, regardless of which
+    /// token matches and where digests differ.
+    pub fn find_by_digest(&self, sha256: &[u8; 32]) -> Option<(&str, &AccessToken)> {
         let mut holder = None;
         for (name, token) in self.iter() {
             let pairs = token.digest.0.iter().zip(sha256);
@@ -189,10 +171,6 @@ impl AccessTokens {
     }
 
     /// Adds a token.
-    ///
-    /// # Errors
-    ///
-    /// Its name is taken or none, or there are too many.
     pub fn create(
         &mut self,
         name: String,
@@ -200,7 +178,7 @@ impl AccessTokens {
         digest: Digest,
         index: u64,
     ) -> Result<(), AccessError> {
-        if !is_name(&name) {
+        if !is_valid_name(&name) {
             return Err(AccessError::BadName { name: name.chars().take(ACCESS_NAME_BYTES_MAX).collect() });
         }
         if self.by_name.contains_key(&name) {
@@ -213,14 +191,14 @@ impl AccessTokens {
         Ok(())
     }
 
-    /// The limits of those tokens that have some.
+    /// Returns the limits of all tokens that have any.
     pub fn limits(&self) -> BTreeMap<String, TokenLimits> {
-        let limited = self.by_name.iter().filter(|(_, token)| !token.limits.is_none());
+        let limited = self.by_name.iter().filter(|(_, token)| !token.limits.is_unrestricted());
         limited.map(|(name, token)| (name.clone(), TokenLimits::clone(&token.limits))).collect()
     }
 
-    /// Bounds tokens, by name.
-    pub fn limit(&mut self, limits: BTreeMap<String, TokenLimits>) {
+    /// Sets the limits of the named tokens.
+    pub fn set_limits(&mut self, limits: BTreeMap<String, TokenLimits>) {
         for (name, limits) in limits {
             if let Some(token) = self.by_name.get_mut(&name) {
                 token.limits = Arc::new(limits);
@@ -228,40 +206,33 @@ impl AccessTokens {
         }
     }
 
-    /// Takes away a token whose time is over, if it is the one that was made by this entry.
-    ///
-    /// # Errors
-    ///
-    /// It is gone, or has no end.
-    pub fn end(&mut self, name: &str, since: u64) -> Result<(), AccessError> {
-        let ends = |token: &&AccessToken| token.since == since && token.limits.ends_at_unix_ms.is_some();
-        if self.by_name.get(name).filter(ends).is_none() {
+    /// Removes an expired token, if it was created by the entry `since`. Fails if that token no longer exists
+    /// or has no expiry.
+    pub fn expire(&mut self, name: &str, since: u64) -> Result<(), AccessError> {
+        let expires = |token: &&AccessToken| token.since == since && token.limits.ends_at_unix_ms.is_some();
+        if self.by_name.get(name).filter(expires).is_none() {
             return Err(AccessError::Unknown { name: name.chars().take(ACCESS_NAME_BYTES_MAX).collect() });
         }
         self.by_name.remove(name);
         Ok(())
     }
 
-    /// Takes a token away.
-    ///
-    /// # Errors
-    ///
-    /// There is none of that name, or it is the last of an admin.
+    /// Removes a token. Fails if it is the last permanent admin token.
     pub fn revoke(&mut self, name: &str) -> Result<(), AccessError> {
-        let named = |name: &str| name.chars().take(ACCESS_NAME_BYTES_MAX).collect();
+        let truncated = |name: &str| name.chars().take(ACCESS_NAME_BYTES_MAX).collect();
         let Some(token) = self.by_name.get(name) else {
-            return Err(AccessError::Unknown { name: named(name) });
+            return Err(AccessError::Unknown { name: truncated(name) });
         };
-        let lasting = self.by_name.values().filter(|token| token.is_lasting_admin()).count();
-        if token.is_lasting_admin() && lasting == 1 {
-            return Err(AccessError::LastAdmin { name: named(name) });
+        let permanent_admins = self.by_name.values().filter(|token| token.is_permanent_admin()).count();
+        if token.is_permanent_admin() && permanent_admins == 1 {
+            return Err(AccessError::LastAdmin { name: truncated(name) });
         }
         self.by_name.remove(name);
         Ok(())
     }
 }
 
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     !name.is_empty() && name.len() <= ACCESS_NAME_BYTES_MAX && name.chars().all(plain)
 }
@@ -270,15 +241,15 @@ fn is_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn founded() -> AccessTokens {
-        AccessTokens::founded(Digest([1; 32]), 1)
+    fn bootstrapped() -> AccessTokens {
+        AccessTokens::bootstrap(Digest([1; 32]), 1)
     }
 
     #[test]
-    fn only_the_very_digest_finds_a_holder() {
-        let mut tokens = founded();
+    fn lookup_requires_exact_digest() {
+        let mut tokens = bootstrapped();
         tokens.create("ci".into(), TokenRole::Deployer, Digest([2; 32]), 7).unwrap();
-        let found = |digest| tokens.holder(&digest).map(|(name, token)| (name, token.role));
+        let found = |digest| tokens.find_by_digest(&digest).map(|(name, token)| (name, token.role));
         assert_eq!(found([1; 32]), Some((FOUNDER, TokenRole::Admin)));
         assert_eq!(found([2; 32]), Some(("ci", TokenRole::Deployer)));
         let mut close = [2; 32];
@@ -287,15 +258,15 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_taken_once_and_free_again_when_revoked() {
-        let mut tokens = founded();
+    fn name_is_unique_until_revoked() {
+        let mut tokens = bootstrapped();
         let create = |tokens: &mut AccessTokens, name: &str| {
             tokens.create(name.into(), TokenRole::Reader, Digest([3; 32]), 2)
         };
         create(&mut tokens, "board").unwrap();
         assert!(matches!(create(&mut tokens, "board"), Err(AccessError::NameTaken { .. })));
         tokens.revoke("board").unwrap();
-        assert!(tokens.holder(&[3; 32]).is_none());
+        assert!(tokens.find_by_digest(&[3; 32]).is_none());
         assert!(matches!(tokens.revoke("board"), Err(AccessError::Unknown { .. })));
         create(&mut tokens, "board").unwrap();
         for bad in ["", "node 1", "a/b", &"x".repeat(65)] {
@@ -304,8 +275,8 @@ mod tests {
     }
 
     #[test]
-    fn an_admin_is_always_left_and_the_number_is_bounded() {
-        let mut tokens = founded();
+    fn last_admin_and_token_limit_enforced() {
+        let mut tokens = bootstrapped();
         assert!(matches!(tokens.revoke(FOUNDER), Err(AccessError::LastAdmin { .. })));
         tokens.create("other".into(), TokenRole::Admin, Digest([4; 32]), 2).unwrap();
         tokens.revoke(FOUNDER).unwrap();
@@ -317,26 +288,26 @@ mod tests {
     }
 
     #[test]
-    fn a_token_with_an_end_goes_with_it_and_is_no_admin_who_is_left() {
-        let mut tokens = founded();
+    fn expiring_token_is_not_permanent_admin() {
+        let mut tokens = bootstrapped();
         let ends = TokenLimits { ends_at_unix_ms: Some(5), ..TokenLimits::default() };
         for (name, since) in [("today", 2), ("later", 3)] {
             tokens.create(name.into(), TokenRole::Admin, Digest([since as u8; 32]), since).unwrap();
         }
-        tokens.limit([("today".to_owned(), ends.clone())].into());
+        tokens.set_limits([("today".to_owned(), ends.clone())].into());
         assert_eq!(tokens.limits(), [("today".to_owned(), ends)].into());
         tokens.revoke("later").unwrap();
         assert!(matches!(tokens.revoke(FOUNDER), Err(AccessError::LastAdmin { .. })));
-        // Another one of the name was made since, or it has no end.
+        // A newer token has reused the name, or the token has no expiry.
         for (name, since) in [("today", 9), (FOUNDER, 1), ("nobody", 2)] {
-            assert!(matches!(tokens.end(name, since), Err(AccessError::Unknown { .. })), "{name}");
+            assert!(matches!(tokens.expire(name, since), Err(AccessError::Unknown { .. })), "{name}");
         }
-        tokens.end("today", 2).unwrap();
-        assert!(tokens.holder(&[2; 32]).is_none() && tokens.limits().is_empty());
+        tokens.expire("today", 2).unwrap();
+        assert!(tokens.find_by_digest(&[2; 32]).is_none() && tokens.limits().is_empty());
     }
 
     #[test]
-    fn roles_are_ordered_and_come_back_from_their_names() {
+    fn roles_are_ordered_and_parse() {
         assert!(TokenRole::ALL.is_sorted() && TokenRole::Caller < TokenRole::Reader);
         for role in TokenRole::ALL {
             assert_eq!(role.name().parse(), Ok(role));

@@ -6,27 +6,30 @@
 //! - No two running operations lock the same workload, and only an operation's own steps change a workload
 //!   that it locks.
 //! - No state is deleted or replaced while a backup is running. A backup takes no lock, so that an
-//!   interrupted one blocks nothing. Instead, such an entry ends it as [`Ending::Superseded`].
+//!   interrupted one blocks nothing. Instead, such an entry ends it as [`EndReason::Superseded`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptWorkload;
+use shardloom_protocol::saved::SavedWorkload;
 
-use crate::level::Level;
+use crate::level::FormatLevel;
 
 /// The format level from which the control state has the table.
-pub const OPERATIONS_SINCE: Level = Level(10);
-/// Running operations that hold locks. An interrupted one stays until an operator resumes or aborts it.
+pub const OPERATIONS_SINCE: FormatLevel = FormatLevel(10);
+/// Maximum number of running operations that hold locks. An interrupted one stays until an operator resumes
+/// or aborts it.
 pub const LOCKING_OPERATIONS_MAX: usize = 64;
-/// Running backups. A further one expires the one with the oldest renewal, which was probably interrupted.
+/// Maximum number of running backups. Starting another expires the one with the oldest renewal, which was
+/// probably interrupted.
 pub const BACKUPS_MAX: usize = 16;
-/// Bytes of an [`Invocation`]. This leaves room for a path of `PATH_MAX` and for row patterns.
+/// Maximum size of an [`Invocation`]. This leaves room for a path of `PATH_MAX` and for row patterns.
 pub const INVOCATION_BYTES_MAX: usize = 16 << 10;
-/// Ended operations that are retained, so that a late step is rejected with the reason.
+/// Number of ended operations to retain, so that a late step is rejected with the reason.
 const ENDED_MAX: usize = 32;
-/// Workload names in all retained operations but the newest. One restore can name thousands.
+/// Maximum number of workload names in all retained operations but the newest. One restore can name
+/// thousands.
 const ENDED_NAMES_MAX: usize = 10_000;
 
 /// The command line that started an operation. It is empty for clients that predate the table.
@@ -43,7 +46,6 @@ pub struct Invocation {
 pub struct AdminOperation {
     /// The index of its first entry.
     pub id: u64,
-    /// Its type and progress.
     pub kind: OperationKind,
     /// The command line that started it.
     pub invocation: Invocation,
@@ -75,38 +77,35 @@ pub enum OperationKind {
 pub struct Conversion {
     /// A random number that the client chose, and stored in its backup directory.
     pub token: u64,
-    /// The workload.
     pub name: String,
     /// Whether its timers were paused at the start.
     pub was_paused: bool,
     /// Its versions at the start, which an abort deploys again. They are dropped when the operation ends.
-    pub original: Option<KeptWorkload>,
+    pub original: Option<SavedWorkload>,
     /// The number of the restore that writes the converted rows, once it has begun.
     pub restore: Option<u64>,
 }
 
 /// The reason why an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ending {
+pub enum EndReason {
     /// Its last step was applied.
     Completed,
     /// An operator or its client aborted it.
     Aborted,
-    /// It is a backup, and state was deleted or restored while it ran.
+    /// State was deleted or restored while the backup ran.
     Superseded,
-    /// It is a backup, and its client stopped renewing it.
+    /// The client stopped renewing the backup.
     Expired,
 }
 
 /// An operation that has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedOperation {
-    /// The operation.
     pub operation: AdminOperation,
     /// The index of the entry that ended it.
     pub index: u64,
-    /// The reason.
-    pub ending: Ending,
+    pub ending: EndReason,
 }
 
 /// The reason why an entry conflicts with the table.
@@ -127,10 +126,9 @@ pub enum OperationError {
     /// The step belongs to an operation that is not running.
     #[error("operation {id} {}", describe(*.ending))]
     Stale {
-        /// The operation.
         id: u64,
         /// Why it ended, if that is still known.
-        ending: Option<Ending>,
+        ending: Option<EndReason>,
     },
     /// The client prepared the operation from state that has changed since.
     #[error(
@@ -143,24 +141,21 @@ pub enum OperationError {
     },
     /// The step does not fit the operation, or exceeds a limit.
     #[error("{reason}")]
-    Invalid {
-        /// The cause.
-        reason: String,
-    },
+    Invalid { reason: String },
 }
 
-fn describe(ending: Option<Ending>) -> &'static str {
+fn describe(ending: Option<EndReason>) -> &'static str {
     match ending {
         None => "is not running: list running operations with `shardloom operations`",
-        Some(Ending::Completed) => "has already completed",
-        Some(Ending::Aborted) => "was aborted",
-        Some(Ending::Superseded) => "ended because state was deleted or restored while it ran",
-        Some(Ending::Expired) => "expired because its client did not renew it in time",
+        Some(EndReason::Completed) => "has already completed",
+        Some(EndReason::Aborted) => "was aborted",
+        Some(EndReason::Superseded) => "ended because state was deleted or restored while it ran",
+        Some(EndReason::Expired) => "expired because its client did not renew it in time",
     }
 }
 
 impl OperationKind {
-    /// The workloads that it names. A backup and a restore of the whole cluster name none.
+    /// Returns the workloads that the operation names. A backup and a restore of the whole cluster name none.
     pub fn workloads(&self) -> Vec<&str> {
         match self {
             OperationKind::Backup { .. } => Vec::new(),
@@ -171,7 +166,7 @@ impl OperationKind {
         }
     }
 
-    /// The random number that its client chose, if its type has one.
+    /// Returns the random number that the client chose, if this type of operation has one.
     pub fn token(&self) -> Option<u64> {
         match self {
             OperationKind::Backup { token, .. } => Some(*token),
@@ -180,7 +175,6 @@ impl OperationKind {
         }
     }
 
-    /// Whether it is a backup.
     pub fn is_backup(&self) -> bool {
         matches!(self, OperationKind::Backup { .. })
     }
@@ -195,7 +189,7 @@ impl OperationKind {
         }
     }
 
-    /// Whether both lock a common workload.
+    /// Returns whether both operations lock a common workload.
     pub(crate) fn conflicts_with(&self, other: &OperationKind) -> bool {
         match self {
             OperationKind::Restore { workloads: None, .. } => !other.is_backup(),
@@ -205,7 +199,7 @@ impl OperationKind {
 }
 
 impl AdminOperation {
-    /// The number of the restore that it is running.
+    /// Returns the number of the restore that this operation is running.
     pub fn restore(&self) -> Option<u64> {
         match &self.kind {
             OperationKind::Backup { .. } => None,
@@ -214,13 +208,13 @@ impl AdminOperation {
         }
     }
 
-    /// The error for an entry that it blocks.
-    pub fn locked(&self) -> OperationError {
-        const NAMES_SHOWN_MAX: usize = 5;
+    /// Returns the error for an entry that this operation blocks.
+    pub fn locked_error(&self) -> OperationError {
+        const NAMES_LISTED_MAX: usize = 5;
         let names = self.kind.workloads();
-        let mut listed = names[..names.len().min(NAMES_SHOWN_MAX)].join(", ");
-        if names.len() > NAMES_SHOWN_MAX {
-            listed.push_str(&format!(" and {} more", names.len() - NAMES_SHOWN_MAX));
+        let mut listed = names[..names.len().min(NAMES_LISTED_MAX)].join(", ");
+        if names.len() > NAMES_LISTED_MAX {
+            listed.push_str(&format!(" and {} more", names.len() - NAMES_LISTED_MAX));
         }
         let activity = match &self.kind {
             OperationKind::Backup { .. } => "the cluster is being backed up".to_owned(),
@@ -234,7 +228,7 @@ impl AdminOperation {
     }
 }
 
-/// The running operations, and the most recent ended ones. A section of snapshots.
+/// The running operations, and the most recent ended ones. Stored in its own snapshot section.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminOperations {
     running: BTreeMap<u64, AdminOperation>,
@@ -242,59 +236,53 @@ pub struct AdminOperations {
 }
 
 impl AdminOperations {
-    /// The running operations, oldest first.
+    /// Returns the running operations, oldest first.
     pub fn running(&self) -> impl Iterator<Item = &AdminOperation> {
         self.running.values()
     }
 
-    /// The most recent ended operations, in the order in which they ended.
+    /// Returns the most recent ended operations, in the order in which they ended.
     pub fn ended(&self) -> impl DoubleEndedIterator<Item = &EndedOperation> {
         self.ended.iter()
     }
 
-    /// The operation that a step names.
-    ///
-    /// # Errors
-    /// It is not running.
+    /// Returns the operation that a step names. Fails if it is not running.
     pub fn get(&self, id: u64) -> Result<&AdminOperation, OperationError> {
-        self.running.get(&id).ok_or_else(|| OperationError::Stale { id, ending: self.ending(id) })
+        self.running.get(&id).ok_or_else(|| OperationError::Stale { id, ending: self.end_reason(id) })
     }
 
-    /// The running operation with this token.
+    /// Returns the running operation with this token.
     pub fn by_token(&self, token: u64) -> Option<&AdminOperation> {
         self.running().find(|operation| operation.kind.token() == Some(token))
     }
 
-    /// The operation whose restore is running.
+    /// Returns the operation whose restore is running.
     pub fn restoring(&self) -> Option<&AdminOperation> {
         self.running().find(|operation| operation.restore().is_some())
     }
 
-    /// The workloads that conversions have undeployed, with the versions that they had.
-    pub fn converting(&self) -> impl Iterator<Item = (&String, &KeptWorkload)> {
+    /// Returns the workloads that conversions have undeployed, with the versions that they had.
+    pub fn converting(&self) -> impl Iterator<Item = (&String, &SavedWorkload)> {
         self.running().filter_map(|operation| match &operation.kind {
             OperationKind::ToObjects(conversion) => Some((&conversion.name, conversion.original.as_ref()?)),
             _ => None,
         })
     }
 
-    /// Why an operation ended, if it is still retained.
-    pub fn ending(&self, id: u64) -> Option<Ending> {
+    /// Returns the reason why an operation ended, if it is still retained.
+    pub fn end_reason(&self, id: u64) -> Option<EndReason> {
         self.ended().find(|ended| ended.operation.id == id).map(|ended| ended.ending)
     }
 
-    /// The index at which a retained operation last released its lock on a workload, or 0.
+    /// Returns the index at which a retained operation last released its lock on a workload, or 0.
     pub(crate) fn unlocked_at(&self, name: &str) -> u64 {
         self.ended().rev().find(|ended| ended.operation.kind.locks(name)).map_or(0, |ended| ended.index)
     }
 
-    /// Checks that a workload may be changed by an entry that belongs to no operation.
-    ///
-    /// # Errors
-    /// An operation locks it.
+    /// Checks that no operation locks a workload, so that an entry outside any operation may change it.
     pub fn check_unlocked(&self, name: &str) -> Result<(), OperationError> {
         let holder = self.running().find(|operation| operation.kind.locks(name));
-        holder.map_or(Ok(()), |operation| Err(operation.locked()))
+        holder.map_or(Ok(()), |operation| Err(operation.locked_error()))
     }
 
     /// Checks that an operation may start.
@@ -304,7 +292,7 @@ impl AdminOperations {
             false => kind.conflicts_with(&other.kind),
         };
         if let Some(holder) = self.running().find(blocks) {
-            return Err(holder.locked());
+            return Err(holder.locked_error());
         }
         let locking = self.running().filter(|other| !other.kind.is_backup()).count();
         if !kind.is_backup() && locking >= LOCKING_OPERATIONS_MAX {
@@ -326,7 +314,7 @@ impl AdminOperations {
         let deadlines: BTreeSet<(u64, u64)> = deadlines.collect();
         let is_full = operation.kind.is_backup() && deadlines.len() >= BACKUPS_MAX;
         if let Some((_, oldest)) = deadlines.first().filter(|_| is_full) {
-            self.end(*oldest, operation.id, Ending::Expired);
+            self.end(*oldest, operation.id, EndReason::Expired);
         }
         self.running.insert(operation.id, operation);
     }
@@ -341,7 +329,7 @@ impl AdminOperations {
     }
 
     /// Ends an operation at the entry `index`, and releases its locks.
-    pub(crate) fn end(&mut self, id: u64, index: u64, ending: Ending) {
+    pub(crate) fn end(&mut self, id: u64, index: u64, ending: EndReason) {
         let Some(mut operation) = self.running.remove(&id) else { return };
         if let OperationKind::ToObjects(conversion) = &mut operation.kind {
             conversion.original = None;

@@ -1,4 +1,4 @@
-//! How an entry of the control log changes the state.
+//! Applies control log entries to the state.
 
 use shardloom_sharding::ids::Term;
 
@@ -6,29 +6,29 @@ use crate::admin_operations::Invocation;
 use crate::audit::AuditEntry;
 use crate::command::ControlCommand;
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::Entry;
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::ApplyContext;
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::{ChangedShards, ControlState};
 
-/// From this level of formats on no node has a lease that does not know who may do what. Older builds would wait in
-/// vain for a proposal at the index of such an entry.
-const ACCESS_IN_LEASES: Level = Level(9);
+/// From this format level, a node's lease is valid only after the node has applied the latest access change.
+/// Older builds would wait forever for a proposal at the index of such an entry.
+const ACCESS_IN_LEASES_SINCE: FormatLevel = FormatLevel(9);
 
 impl ControlState {
-    /// Applies one entry to the state of a cluster that may not exist yet. Deterministic: every node comes to the
-    /// same result.
+    /// Applies one entry. `state` is `None` until the cluster is bootstrapped. Deterministic, so every node
+    /// gets the same result.
     pub fn apply(
         state: &mut Option<ControlState>,
         index: u64,
         term: Term,
         command: ControlCommand,
-    ) -> (Result<Outcome, Refused>, ChangedShards) {
+    ) -> (Result<ControlOutcome, ControlRejection>, ChangedShards) {
         let (by, command) = match command {
             ControlCommand::Audited(audited) => (Some((audited.by, audited.at_unix_ms)), audited.command),
             command => (None, command),
         };
-        let mut entry = Entry {
+        let mut entry = ApplyContext {
             index,
             term,
             changed: ChangedShards::new(),
@@ -38,31 +38,35 @@ impl ControlState {
         };
         let outcome = match (&mut *state, &command) {
             (None, ControlCommand::Found(founding)) => {
-                let founded = state.insert(ControlState::found(index, (**founding).clone()));
-                founded.tell(index, Event::Founded { shard_count: founding.shard_count });
-                Ok(Outcome::Done)
+                let initial = state.insert(ControlState::bootstrap(index, (**founding).clone()));
+                initial.record_event(index, Event::Founded { shard_count: founding.shard_count });
+                Ok(ControlOutcome::Done)
             }
-            (None, _) => Err(Refused::NotFounded),
-            (Some(state), command) => state.carry_out(command, &mut entry),
+            (None, _) => Err(ControlRejection::NotFounded),
+            (Some(state), command) => state.execute(command, &mut entry),
         };
-        if let (Some(state), Some(by), Some(about)) = (state, by, command.operation().about()) {
-            state.audit.add(AuditEntry::new(index, by, about, &outcome));
+        if let (Some(state), Some(by), Some(summary)) = (state, by, command.operation().audit_summary()) {
+            state.audit.add(AuditEntry::new(index, by, summary, &outcome));
         }
         (outcome, entry.changed)
     }
 
-    fn carry_out(&mut self, command: &ControlCommand, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn execute(
+        &mut self,
+        command: &ControlCommand,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let (needs, active) = (command.level(), self.level());
-        // No writer lets it come to that; what raises the level says itself when it may.
+        // Writers never propose such a command. `RaiseLevel` does its own check.
         if needs > active && !matches!(command, ControlCommand::RaiseLevel(_)) {
-            return Err(Refused::LevelAhead { needs, active });
+            return Err(ControlRejection::LevelAhead { needs, active });
         }
         if let Some(name) = command.operation().workload() {
             self.admin_operations.check_unlocked(name)?;
         }
         let outcome = command.operation().apply(self, entry)?;
-        if active >= ACCESS_IN_LEASES && command.operation().changes_access() {
-            self.shards.have_leases_wait(entry.index);
+        if active >= ACCESS_IN_LEASES_SINCE && command.operation().changes_access() {
+            self.shards.gate_leases_on(entry.index);
         }
         Ok(outcome)
     }
@@ -80,29 +84,28 @@ mod tests {
     use super::*;
     use crate::access::TokenRole;
     use crate::author::Author;
-    use crate::member::MemberStanding;
+    use crate::member::MembershipState;
     use crate::operations::*;
     use crate::versions::VersionChange;
 
-    /// Applies one command as the next entry.
     fn apply(
         state: &mut Option<ControlState>,
         index: u64,
         command: ControlCommand,
-    ) -> Result<Outcome, Refused> {
+    ) -> Result<ControlOutcome, ControlRejection> {
         ControlState::apply(state, index, Term(1), command).0
     }
 
-    fn founded() -> Option<ControlState> {
+    fn bootstrapped() -> Option<ControlState> {
         let mut state = None;
-        apply(&mut state, 1, ControlCommand::Found(Box::new(Founding::example()))).unwrap();
+        apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
         state
     }
 
     #[test]
-    fn a_name_that_is_not_deployed_any_more_is_remembered_with_its_shard_function() {
-        let mut state = founded();
-        let spec = |shard_function| WorkloadSpec { shard_function, ..WorkloadSpec::of(Digest([1; 32])) };
+    fn undeploy_retains_shard_function() {
+        let mut state = bootstrapped();
+        let spec = |shard_function| WorkloadSpec { shard_function, ..WorkloadSpec::new(Digest([1; 32])) };
         let deploy = |function, replaces| {
             ControlCommand::DeployWorkload(DeployWorkload {
                 name: "w".into(),
@@ -121,15 +124,15 @@ mod tests {
     }
 
     #[test]
-    fn weights_that_are_too_few_or_too_large_leave_the_old_ones_and_an_alarm() {
-        let mut state = founded();
+    fn invalid_weights_raise_alarm() {
+        let mut state = bootstrapped();
         let component = Digest([3; 32]);
         apply(&mut state, 2, ControlCommand::SetWeigher(SetWeigher { component })).unwrap();
         let count = state.as_ref().unwrap().weights.len();
         let set = |weights| ControlCommand::SetWeights(SetWeights { component, weights });
         apply(&mut state, 3, set(vec![WEIGHT_MAX; count])).unwrap();
         for (index, wrong) in [(4, vec![1; count - 1]), (5, vec![WEIGHT_MAX + 1; count])] {
-            assert!(matches!(apply(&mut state, index, set(wrong)), Err(Refused::Malformed { .. })));
+            assert!(matches!(apply(&mut state, index, set(wrong)), Err(ControlRejection::Malformed { .. })));
             let state = state.as_ref().unwrap();
             assert_eq!(state.weights, vec![WEIGHT_MAX; count]);
             assert!(state.weigher.as_ref().unwrap().alarm.is_some());
@@ -137,32 +140,45 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_versions_goes_by_the_one_before_it_and_a_canary_is_on_its_shards() {
-        let mut state = founded();
-        let spec = WorkloadSpec::of(Digest([1; 32]));
+    fn version_change_requires_current_activation() {
+        let mut state = bootstrapped();
+        let spec = WorkloadSpec::new(Digest([1; 32]));
         let change =
             |base, change| ControlCommand::ChangeVersion(ChangeVersion { name: "w".into(), base, change });
         let back = || VersionChange::RollBack { to: None };
-        assert!(matches!(apply(&mut state, 2, change(0, back())), Err(Refused::UnknownWorkload { .. })));
+        assert!(matches!(
+            apply(&mut state, 2, change(0, back())),
+            Err(ControlRejection::UnknownWorkload { .. })
+        ));
         let deploy = |replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec: spec.clone(), replaces })
         };
         apply(&mut state, 3, deploy(0)).unwrap();
-        assert!(matches!(apply(&mut state, 4, deploy(0)), Err(Refused::DeployConflict { version: 1, .. })));
+        assert!(matches!(
+            apply(&mut state, 4, deploy(0)),
+            Err(ControlRejection::DeployConflict { version: 1, .. })
+        ));
         let canary = || VersionChange::Canary { spec: Box::new(spec.clone()), share: "50%".parse().unwrap() };
-        assert_eq!(apply(&mut state, 5, change(3, canary())), Ok(Outcome::Deployed { version: 2 }));
-        let found = &state.as_ref().unwrap().workloads["w"];
-        assert_eq!((found.canary.as_ref().unwrap().shards.len(), found.activation), (2, 5));
-        assert!(matches!(apply(&mut state, 6, change(3, back())), Err(Refused::DeployConflict { .. })));
-        assert!(matches!(apply(&mut state, 6, deploy(5)), Err(Refused::Version { .. })));
-        assert_eq!(apply(&mut state, 7, change(5, back())), Ok(Outcome::Deployed { version: 1 }));
+        assert_eq!(apply(&mut state, 5, change(3, canary())), Ok(ControlOutcome::Deployed { version: 2 }));
+        let workload = &state.as_ref().unwrap().workloads["w"];
+        assert_eq!((workload.canary.as_ref().unwrap().shards.len(), workload.activation), (2, 5));
+        assert!(matches!(
+            apply(&mut state, 6, change(3, back())),
+            Err(ControlRejection::DeployConflict { .. })
+        ));
+        assert!(matches!(apply(&mut state, 6, deploy(5)), Err(ControlRejection::Version { .. })));
+        assert_eq!(apply(&mut state, 7, change(5, back())), Ok(ControlOutcome::Deployed { version: 1 }));
         apply(&mut state, 8, ControlCommand::RemoveWorkload(RemoveWorkload { name: "w".into() })).unwrap();
-        assert_eq!(apply(&mut state, 9, deploy(0)), Ok(Outcome::Deployed { version: 3 }), "none comes twice");
+        assert_eq!(
+            apply(&mut state, 9, deploy(0)),
+            Ok(ControlOutcome::Deployed { version: 3 }),
+            "none comes twice"
+        );
     }
 
     #[test]
-    fn leases_wait_for_what_changes_who_may_do_what_from_level_9_on() {
-        let mut state = founded();
+    fn leases_wait_for_access_changes() {
+        let mut state = bootstrapped();
         let waits_for = |state: &Option<ControlState>| state.as_ref().unwrap().shards.newest_proposal().0;
         let revoke = |name: &str| ControlCommand::RevokeAccessToken(RevokeAccessToken { name: name.into() });
         let create = |name: &str, number| {
@@ -171,8 +187,8 @@ mod tests {
         };
         apply(&mut state, 2, create("a", 1)).unwrap();
         assert_eq!(waits_for(&state), 0);
-        let founder = Founding::example().founder.node;
-        let raise = RaiseLevel { level: Level(9), proven: vec![founder] };
+        let founder = BootstrapConfig::example().founder.node;
+        let raise = RaiseLevel { level: FormatLevel(9), proven: vec![founder] };
         apply(&mut state, 3, ControlCommand::RaiseLevel(raise)).unwrap();
         apply(&mut state, 4, create("b", 2)).unwrap();
         assert_eq!(waits_for(&state), 4);
@@ -183,14 +199,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_no_event_but_in_the_audit_with_its_reason() {
+    fn rejection_is_audited_without_event() {
         let mut state = None;
-        let found = ControlCommand::Found(Box::new(Founding::example())).by(Author::Node(NodeId(1)));
-        ControlState::apply(&mut state, 1, Term(1), found).0.unwrap();
+        let bootstrap =
+            ControlCommand::Found(Box::new(BootstrapConfig::example())).by(Author::Node(NodeId(1)));
+        ControlState::apply(&mut state, 1, Term(1), bootstrap).0.unwrap();
         let drain = |node| {
-            ControlCommand::SetStanding(SetStanding {
+            ControlCommand::SetStanding(SetMemberStatus {
                 node: NodeId(node),
-                standing: MemberStanding::Draining,
+                standing: MembershipState::Draining,
             })
         };
         let ci = || Author::Token("ci".into());
@@ -203,10 +220,10 @@ mod tests {
         apply(6, drain(1).by(ci()).by(Author::Node(NodeId(1)))).unwrap_err();
         assert_eq!(
             state.as_ref().unwrap().events.after(1, usize::MAX).events,
-            [(2, Event::MemberStanding { node: NodeId(1), standing: MemberStanding::Draining })]
+            [(2, Event::MemberStanding { node: NodeId(1), standing: MembershipState::Draining })]
         );
         let audit = &state.as_ref().unwrap().audit;
-        let told: Vec<_> = audit
+        let entries: Vec<_> = audit
             .after(0)
             .map(|entry| {
                 (entry.index, entry.by.to_string(), entry.outcome.as_ref().err().map(String::as_str))
@@ -214,7 +231,7 @@ mod tests {
             .collect();
         let by = |name: &str| name.to_owned();
         assert_eq!(
-            told,
+            entries,
             [
                 (1, by("node 0000000000000001"), None),
                 (2, by("ci"), None),

@@ -1,4 +1,5 @@
-//! The audit: who changed what through the control log, when, and what came of it. A ring, the same on every node.
+//! The audit log: who changed what through the control log, when, and with what outcome. It is a ring buffer,
+//! identical on every node.
 
 use std::collections::VecDeque;
 
@@ -6,44 +7,45 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
 use crate::author::Author;
-use crate::outcome::{Outcome, Refused};
+use crate::outcome::{ControlOutcome, ControlRejection};
 
-/// Entries that are kept: months of what operators do, and 3 MB at most in every snapshot of the control state.
+/// Maximum number of retained entries. This covers months of operator activity, and adds at most 3 MB to each
+/// snapshot of the control state.
 pub const AUDIT_ENTRIES_MAX: usize = 10_000;
-/// Bytes of each text of an entry; more is cut off.
+/// Maximum length of each text field of an entry. Longer text is truncated.
 pub(crate) const AUDIT_TEXT_BYTES_MAX: usize = 300;
 
-/// What somebody did, or was refused.
+/// A record of an accepted or rejected command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
-    /// Its place in the control log.
+    /// The index in the control log.
     pub index: u64,
-    /// What the leader's wall clock showed when it was written, in milliseconds since 1970. Shown, and nothing else.
+    /// The leader's wall-clock time when it wrote the entry, in milliseconds since 1970. For display only.
     pub at_unix_ms: u64,
-    /// Who.
     pub by: Author,
-    /// What, for people.
+    /// A human-readable description of the command.
     pub what: String,
-    /// The component that it is about, or the backup.
+    /// The component or backup that the command refers to.
     pub digest: Option<Digest>,
-    /// What came of it; for people, if it was refused.
-    pub outcome: Result<Outcome, String>,
-    /// How often in a row: the index and the time are those of the last.
+    /// The outcome, or a human-readable reason for the rejection.
+    pub outcome: Result<ControlOutcome, String>,
+    /// The number of consecutive repetitions. The index and time are those of the last one.
     pub times: u32,
 }
 
-/// The newest entries.
+/// The most recent audit entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLog {
     entries: VecDeque<AuditEntry>,
-    /// How many entries were dropped for newer ones.
+    /// The number of entries evicted to make space for newer ones.
     dropped: u64,
 }
 
 impl AuditLog {
-    /// Adds an entry. One that says the same as the last is counted there: who tries again and again drives nothing out.
+    /// Adds an entry. A repeat of the last entry only increments its count, so that repeated attempts cannot
+    /// evict other entries.
     pub fn add(&mut self, entry: AuditEntry) {
-        if let Some(last) = self.entries.back_mut().filter(|last| last.says_the_same(&entry)) {
+        if let Some(last) = self.entries.back_mut().filter(|last| last.is_repeat_of(&entry)) {
             let times = last.times.saturating_add(entry.times);
             *last = AuditEntry { times, ..entry };
             return;
@@ -55,41 +57,43 @@ impl AuditLog {
         self.entries.push_back(entry);
     }
 
-    /// The entries after an index, the oldest first.
+    /// Returns the entries after `index`, oldest first.
     pub fn after(&self, index: u64) -> impl ExactSizeIterator<Item = &AuditEntry> {
         let first = self.entries.partition_point(|entry| entry.index <= index);
         self.entries.range(first..)
     }
 
-    /// Between which times an entry of the control log was written, as far as what is kept tells: the same twice where it is audited itself.
+    /// Returns the earliest and latest time at which a control log entry can have been written, based on the
+    /// retained audit entries. The two are equal if the entry itself was audited.
     pub fn times_around(&self, index: u64) -> (Option<u64>, Option<u64>) {
         let next = self.entries.partition_point(|entry| entry.index <= index);
-        let at = |place: usize| self.entries.get(place).map(|entry| entry.at_unix_ms).filter(|at| *at > 0);
+        let at =
+            |position: usize| self.entries.get(position).map(|entry| entry.at_unix_ms).filter(|at| *at > 0);
         let before = next.checked_sub(1);
-        let is_itself = before.is_some_and(|place| self.entries[place].index == index);
+        let is_itself = before.is_some_and(|position| self.entries[position].index == index);
         let before = before.and_then(at);
         (before, if is_itself { before } else { at(next) })
     }
 
-    /// How many entries were dropped for newer ones.
+    /// Returns the number of entries evicted to make space for newer ones.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 }
 
 impl AuditEntry {
-    /// What became of a command. `about` says what it was for people, and which component it is about.
+    /// Creates an entry from a command's author, time, description, related digest and outcome.
     pub fn new(
         index: u64,
         (by, at_unix_ms): (Author, u64),
         (what, digest): (String, Option<Digest>),
-        outcome: &Result<Outcome, Refused>,
+        outcome: &Result<ControlOutcome, ControlRejection>,
     ) -> AuditEntry {
-        let outcome = outcome.as_ref().copied().map_err(|refused| cut(refused.to_string()));
-        AuditEntry { index, at_unix_ms, by, what: cut(what), digest, outcome, times: 1 }
+        let outcome = outcome.as_ref().copied().map_err(|rejection| truncate(rejection.to_string()));
+        AuditEntry { index, at_unix_ms, by, what: truncate(what), digest, outcome, times: 1 }
     }
 
-    fn says_the_same(&self, other: &AuditEntry) -> bool {
+    fn is_repeat_of(&self, other: &AuditEntry) -> bool {
         self.by == other.by
             && self.what == other.what
             && self.digest == other.digest
@@ -97,8 +101,8 @@ impl AuditEntry {
     }
 }
 
-/// A text that fits.
-pub(crate) fn cut(mut text: String) -> String {
+/// Truncates `text` to [`AUDIT_TEXT_BYTES_MAX`], and adds an ellipsis if it was longer.
+pub(crate) fn truncate(mut text: String) -> String {
     if text.len() > AUDIT_TEXT_BYTES_MAX {
         let mut end = AUDIT_TEXT_BYTES_MAX;
         while !text.is_char_boundary(end) {
@@ -116,11 +120,11 @@ mod tests {
 
     fn entry(index: u64, what: &str) -> AuditEntry {
         let by = (Author::Token("ci".into()), 1_000 * index);
-        AuditEntry::new(index, by, (what.to_owned(), None), &Ok(Outcome::Done))
+        AuditEntry::new(index, by, (what.to_owned(), None), &Ok(ControlOutcome::Done))
     }
 
     #[test]
-    fn entries_are_found_after_an_index() {
+    fn lists_entries_after_index() {
         let mut log = AuditLog::default();
         for index in [3, 5, 9] {
             log.add(entry(index, &format!("do {index}")));
@@ -130,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_dated_by_itself_or_by_those_around_it() {
+    fn entry_time_comes_from_neighbors() {
         let mut log = AuditLog::default();
         for index in [3, 5, 9] {
             log.add(entry(index, &format!("do {index}")));
@@ -141,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_and_are_counted() {
+    fn evicts_and_counts_oldest() {
         let mut log = AuditLog::default();
         for index in 0..AUDIT_ENTRIES_MAX as u64 + 7 {
             log.add(entry(index + 1, &format!("do {index}")));
@@ -151,24 +155,24 @@ mod tests {
     }
 
     #[test]
-    fn the_same_in_a_row_is_one_entry_and_something_else_begins_anew() {
+    fn consecutive_repeats_are_merged() {
         let mut log = AuditLog::default();
         for index in 1..=5_000 {
             log.add(entry(index, "drain"));
         }
         log.add(entry(5_001, "add"));
         log.add(entry(5_002, "drain"));
-        let told: Vec<_> =
+        let entries: Vec<_> =
             log.after(0).map(|entry| (entry.index, entry.times, entry.what.as_str())).collect();
-        assert_eq!(told, [(5_000, 5_000, "drain"), (5_001, 1, "add"), (5_002, 1, "drain")]);
+        assert_eq!(entries, [(5_000, 5_000, "drain"), (5_001, 1, "add"), (5_002, 1, "drain")]);
     }
 
     #[test]
-    fn a_refusal_keeps_its_reason_and_texts_are_cut() {
+    fn records_rejection_and_truncates_text() {
         let by = (Author::Token("ci".into()), 7);
         let long = "ü".repeat(AUDIT_TEXT_BYTES_MAX);
-        let refused = Err(Refused::UnknownWorkload { name: long.clone() });
-        let entry = AuditEntry::new(1, by, (long, None), &refused);
+        let rejection = Err(ControlRejection::UnknownWorkload { name: long.clone() });
+        let entry = AuditEntry::new(1, by, (long, None), &rejection);
         assert!(entry.what.len() <= AUDIT_TEXT_BYTES_MAX + '…'.len_utf8());
         assert!(entry.outcome.unwrap_err().starts_with("no workload"));
     }

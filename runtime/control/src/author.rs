@@ -1,21 +1,21 @@
-//! Who has a command written.
+//! The author of a command.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
-/// Whose doing an entry is.
+/// The token or node that issued a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Author {
-    /// The holder of the token of this name.
+    /// The holder of the named token.
     Token(String),
-    /// A node, unasked.
+    /// A node, acting on its own initiative.
     Node(NodeId),
 }
 
 impl fmt::Display for Author {
-    /// The name of a token has no space in it, so it is never taken for a node.
+    /// Token names contain no spaces, so a token cannot be mistaken for a node.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Author::Token(name) => f.write_str(name),

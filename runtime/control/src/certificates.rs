@@ -1,4 +1,4 @@
-//! Which authority signs the nodes, and how far a rotation is that puts another in its place.
+//! The certificate authority (CA) that signs node certificates, and the progress of a CA rotation.
 
 use std::collections::BTreeMap;
 
@@ -6,35 +6,34 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
 
-/// An authority of the cluster: what signs the certificates of its nodes.
+/// A CA that signs the certificates of the cluster's nodes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Authority {
-    /// Its certificate (PEM).
+pub struct CertificateAuthority {
+    /// The certificate in PEM format.
     pub certificate: String,
-    /// Its key (PEM).
+    /// The private key in PEM format.
     pub key: String,
 }
 
-impl std::fmt::Debug for Authority {
+impl std::fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The key must never reach a log.
         f.write_str("Authority")
     }
 }
 
-/// How far a rotation is.
+/// A phase of a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RotationPhase {
-    /// Nodes get certificates by the next authority, and trust both.
+    /// Nodes obtain certificates from the next CA, and trust both CAs.
     Introduce,
-    /// Nodes show them.
+    /// Nodes present their new certificates.
     Switch,
-    /// Nodes trust the new authority alone.
+    /// Nodes trust only the new CA.
     Retire,
 }
 
 impl RotationPhase {
-    /// What it is called.
     pub fn name(self) -> &'static str {
         match self {
             RotationPhase::Introduce => "introduce",
@@ -44,53 +43,43 @@ impl RotationPhase {
     }
 }
 
-/// A rotation that is under way.
+/// A CA rotation in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
-    /// The index of the entry that began it, by which it is named.
+    /// The index of the entry that started the rotation, which also identifies it.
     pub since: u64,
-    /// How far it is.
     pub phase: RotationPhase,
-    /// The authority that is to be the only one.
-    pub next: Authority,
-    /// The members that have done what the phase asks, with the sha256 of their certificates by the next authority.
+    /// The CA that will replace the current one.
+    pub next: CertificateAuthority,
+    /// The members that have completed the phase, each with the SHA-256 of its certificate from the next CA.
     pub confirmed: BTreeMap<NodeId, Digest>,
 }
 
-/// The authority in force, and the rotation that is under way.
+/// The current CA, and any rotation in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificates {
-    /// How many authorities came before the one in force.
+    /// The number of CAs that preceded the current one.
     pub retired: u64,
-    /// The authority in force; none while it is the one that the cluster was founded with.
-    pub in_force: Option<Authority>,
-    /// The rotation under way.
+    /// The current CA, or `None` while the bootstrap CA is still in use.
+    pub in_force: Option<CertificateAuthority>,
     pub rotation: Option<Rotation>,
-    /// The sha256 of the certificates that the members of the last rotation show since.
+    /// The SHA-256 of the certificate that each member has presented since the last rotation.
     pub shown: BTreeMap<NodeId, Digest>,
 }
 
 /// A step of a rotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CertificateChange {
-    /// An operator begins one.
-    Begin(Authority),
-    /// A node has done what a phase asks.
+    /// An operator starts a rotation.
+    Begin(CertificateAuthority),
+    /// A node has completed a phase.
     Confirm {
-        /// The rotation.
         rotation: u64,
-        /// The phase.
         phase: RotationPhase,
-        /// The node.
         node: NodeId,
-        /// The sha256 of its certificate by the next authority.
+        /// The SHA-256 of the node's certificate from the next CA.
         fingerprint: Digest,
     },
-    /// The leader finds that everybody has.
-    End {
-        /// The rotation.
-        rotation: u64,
-        /// The phase.
-        phase: RotationPhase,
-    },
+    /// The leader ends a phase that all members have confirmed.
+    End { rotation: u64, phase: RotationPhase },
 }

@@ -8,24 +8,23 @@ use crate::audit;
 use crate::author::Author;
 use crate::certificates::CertificateChange;
 use crate::exclusions::Labels;
-use crate::level::Level;
-use crate::member::Joining;
-use crate::operation::{About, Entry, Operation};
+use crate::level::FormatLevel;
+use crate::member::JoinMember;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::operations::*;
-use crate::outcome::{Outcome, Refused};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::restores::RestoreChange;
 use crate::state::ControlState;
 
-/// One entry of the control log: an [operation](crate::operations). Encoded by position, so new ones are only
-/// added at the end.
-#[allow(missing_docs, reason = "each operation says what it is")]
+/// An entry of the control log, which holds one [operation](crate::operations). Variants are encoded by
+/// position, so add new ones only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "commands are few, and none is on the path of a call")]
 pub enum ControlCommand {
-    Found(Box<Founding>),
+    Found(Box<BootstrapConfig>),
     AddMember(AddMember),
     UpdateMember(UpdateMember),
-    SetStanding(SetStanding),
+    SetStanding(SetMemberStatus),
     RemoveMember(RemoveMember),
     CreateToken(CreateToken),
     DropToken(DropToken),
@@ -42,7 +41,7 @@ pub enum ControlCommand {
     CreateAccessToken(CreateAccessToken),
     RevokeAccessToken(RevokeAccessToken),
     ChangeVersion(ChangeVersion),
-    Audited(Box<Audited>),
+    Audited(Box<AuditedCommand>),
     Note(Note),
     // Level 2.
     RaiseLevel(RaiseLevel),
@@ -55,7 +54,7 @@ pub enum ControlCommand {
     // Level 4.
     Restore(Box<RestoreChange>),
     BoundLeases(BoundLeases),
-    Join(Box<Joining>),
+    Join(Box<JoinMember>),
     // Level 5.
     SetReachable(SetReachable),
     SetMovable(SetMovable),
@@ -76,7 +75,6 @@ pub enum ControlCommand {
 }
 
 impl ControlCommand {
-    /// What it says of itself.
     pub(crate) fn operation(&self) -> &dyn Operation {
         match self {
             ControlCommand::Found(founding) => &**founding,
@@ -124,41 +122,45 @@ impl ControlCommand {
         }
     }
 
-    /// The level of formats that the command needs: every node must be able to read it before it is written.
-    pub fn level(&self) -> Level {
+    /// Returns the format level that the command requires. Every node must support that level before the
+    /// command is written.
+    pub fn level(&self) -> FormatLevel {
         self.operation().level()
     }
 
-    /// The command with whose doing it is; the leader that writes it adds the time.
+    /// Wraps the command with its author, for the audit log. The leader adds the time when it writes the
+    /// entry.
     #[must_use]
     pub fn by(self, by: Author) -> ControlCommand {
-        ControlCommand::Audited(Box::new(Audited { by, at_unix_ms: 0, command: self }))
+        ControlCommand::Audited(Box::new(AuditedCommand { by, at_unix_ms: 0, command: self }))
     }
 
-    /// The entry that is written in place of this command if it exceeds a limit. It changes only the audit
-    /// log, and its outcome is a rejection with `reason`.
+    /// Returns the entry to write in place of this command if it exceeds a limit. That entry changes only the
+    /// audit log, and its outcome is a rejection with `reason`.
     #[must_use]
     pub fn rejected(self, reason: String) -> ControlCommand {
         if let ControlCommand::Audited(audited) = self {
             return audited.command.rejected(reason).by(audited.by);
         }
-        let (what, digest) = self.operation().about().unwrap_or_else(|| ("write an entry".into(), None));
-        ControlCommand::Note(Note { what: audit::cut(what), digest, refused: Some(reason) })
+        let (what, digest) =
+            self.operation().audit_summary().unwrap_or_else(|| ("write an entry".into(), None));
+        ControlCommand::Note(Note { what: audit::truncate(what), digest, refused: Some(reason) })
     }
 
-    /// Deploys a workload over what has this activation; 0 where nothing of the name is deployed.
+    /// Returns the command that deploys a workload. `replaces` is the workload's current activation, or 0 if
+    /// it is not deployed.
     pub fn deploy(name: String, spec: WorkloadSpec, replaces: u64, labels: Labels) -> ControlCommand {
         if labels.is_empty() {
-            // Every level knows this one.
+            // Every format level supports this variant.
             return ControlCommand::DeployWorkload(DeployWorkload { name, spec, replaces });
         }
         ControlCommand::DeployOnLabels(DeployOnLabels { name, spec: Box::new(spec), replaces, labels })
     }
 
-    /// The member that is removed by this.
-    pub fn removes(&self) -> Option<NodeId> {
+    /// Returns the member that this command removes, if any.
+    pub fn removed_member(&self) -> Option<NodeId> {
         match self {
-            ControlCommand::Audited(audited) => audited.command.removes(),
+            ControlCommand::Audited(audited) => audited.command.removed_member(),
             ControlCommand::Decide(Decide { node, decision: Decision::Remove { .. }, .. }) => Some(*node),
             ControlCommand::RemoveMember(removal) => Some(removal.node),
             _ => None,
@@ -172,49 +174,57 @@ impl From<AdminStep> for ControlCommand {
     }
 }
 
-/// A command that is recorded in the audit with who had it written.
+/// A command with the author and time that the audit log records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Audited {
-    /// Who.
+pub struct AuditedCommand {
     pub by: Author,
-    /// The wall clock of the leader that writes it, in milliseconds since 1970: to be shown, it decides nothing.
+    /// The leader's wall-clock time when it wrote the entry, in milliseconds since 1970. For display only.
     pub at_unix_ms: u64,
-    /// What.
     pub command: ControlCommand,
 }
 
-/// [`ControlState::apply`] takes the record off first: one within another is malformed.
-impl Operation for Audited {
-    fn level(&self) -> Level {
+/// [`ControlState::apply`] unwraps the outer command first, so this is reached only for a nested one, which
+/// is malformed.
+impl Operation for AuditedCommand {
+    fn level(&self) -> FormatLevel {
         self.command.level()
     }
 
-    fn apply(&self, _state: &mut ControlState, _entry: &mut Entry) -> Result<Outcome, Refused> {
-        Err(Refused::Malformed { reason: "nested audit entry".into() })
+    fn apply(
+        &self,
+        _state: &mut ControlState,
+        _entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        Err(ControlRejection::Malformed { reason: "nested audit entry".into() })
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         None
     }
 }
 
-/// A deploy or a rollback by which the keys of a name are looked for on other shards.
+/// A deploy or rollback that maps a workload's keys to different shards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveKeys {
-    /// The entry that made the name movable, before its shards were seen to have no state of it.
+    /// The index of the entry that marked the workload as movable, before its shards were checked to hold no
+    /// state for it.
     pub movable_since: u64,
-    /// The deploy, or the rollback.
+    /// The deploy or rollback.
     pub change: ControlCommand,
 }
 
 impl Operation for MoveKeys {
-    fn level(&self) -> Level {
-        self.change.level().max(Level(5))
+    fn level(&self) -> FormatLevel {
+        self.change.level().max(FormatLevel(5))
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         if matches!(self.change, ControlCommand::MoveKeys(_) | ControlCommand::Audited(_)) {
-            return Err(Refused::Malformed { reason: "invalid nested entry in a key move".into() });
+            return Err(ControlRejection::Malformed { reason: "invalid nested entry in a key move".into() });
         }
         entry.movable_since = Some(self.movable_since);
         self.change.operation().apply(state, entry)
@@ -228,7 +238,7 @@ impl Operation for MoveKeys {
         self.change.operation().changes_access()
     }
 
-    fn about(&self) -> Option<About> {
-        self.change.operation().about()
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        self.change.operation().audit_summary()
     }
 }

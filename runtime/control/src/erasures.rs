@@ -1,7 +1,8 @@
-//! Whose rows the state of shards holds: a name whose state was deleted begins again under another namespace.
+//! Maps workloads to the namespaces of their rows. A workload whose state is deleted starts over in a new
+//! namespace.
 //!
-//! So what was there is out of sight from one entry of the control log on, on every node, however long it takes until its rows are gone;
-//! and whoever still writes there for the old state changes nothing that anybody reads.
+//! The old state therefore disappears on every node at one control log entry, however long it takes to remove
+//! its rows. A late write to the old namespace is never read.
 //!
 //! ```text
 //! name              until its state is deleted for the first time
@@ -13,35 +14,35 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Stands between a name and an index. No name of a workload has it in it.
+/// Separates the name from the index. Workload names cannot contain it.
 const SEPARATOR: char = ':';
 
-/// The names whose state was ever deleted, each with the control-log index of the last time.
+/// The workloads whose state has ever been deleted, each with the control log index of its last deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Erasures(BTreeMap<String, u64>);
 
 impl Erasures {
-    /// What the name keeps belongs to nobody from this index on.
+    /// Records that the workload's state was deleted at `index`.
     pub fn erase(&mut self, name: String, index: u64) {
         self.0.insert(name, index);
     }
 
-    /// Names whose state was deleted, each with the index of the last deletion.
+    /// Returns the workloads whose state was deleted, each with the index of its last deletion.
     pub fn all(&self) -> &BTreeMap<String, u64> {
         &self.0
     }
 
-    /// Whether no state was ever deleted, so that each name is its own namespace.
+    /// Returns whether no state was ever deleted, in which case each workload's namespace is its name.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The index of the last deletion of a name's state; 0 if there was none.
+    /// Returns the index of the last deletion of a workload's state, or 0 if there was none.
     pub fn last(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or(0)
     }
 
-    /// Under which namespace the rows of a workload are.
+    /// Returns the namespace that holds a workload's rows.
     pub fn namespace<'a>(&self, name: &'a str) -> Cow<'a, str> {
         match self.last(name) {
             0 => Cow::Borrowed(name),
@@ -49,15 +50,15 @@ impl Erasures {
         }
     }
 
-    /// Whose rows are under a namespace; nobody's, if they were deleted.
+    /// Returns the workload that owns a namespace, or `None` if that state was deleted.
     pub fn owner<'a>(&self, namespace: &'a str) -> Option<&'a str> {
-        let name = name_in(namespace);
+        let name = namespace_workload(namespace);
         (self.namespace(name) == namespace).then_some(name)
     }
 }
 
-/// The name that a namespace is, or was, of.
-pub fn name_in(namespace: &str) -> &str {
+/// Returns the name of the workload that a namespace belongs to, or used to belong to.
+pub fn namespace_workload(namespace: &str) -> &str {
     namespace.split_once(SEPARATOR).map_or(namespace, |(name, _)| name)
 }
 
@@ -66,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_belong_to_a_name_until_its_state_is_deleted() {
+    fn deletion_changes_namespace() {
         let mut erasures = Erasures::default();
         assert_eq!((erasures.namespace("w"), erasures.owner("w")), ("w".into(), Some("w")));
         erasures.erase("w".into(), 7);
@@ -74,7 +75,7 @@ mod tests {
         assert_eq!((erasures.owner("w"), erasures.owner("w:7")), (None, Some("w")));
         erasures.erase("w".into(), 12);
         assert_eq!(["w", "w:7", "w:12", "w:13"].map(|at| erasures.owner(at)), [None, None, Some("w"), None]);
-        assert_eq!(["w", "w:7", "v"].map(name_in), ["w", "w", "v"]);
+        assert_eq!(["w", "w:7", "v"].map(namespace_workload), ["w", "w", "v"]);
         assert_eq!(erasures.owner("v"), Some("v"), "of another name");
     }
 }

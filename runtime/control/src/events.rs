@@ -1,239 +1,164 @@
-//! Events: what has happened in the cluster, told by the control log, so that every node tells the same. A ring of the newest.
+//! Cluster events. They are derived from the control log, so every node reports the same ones. The most
+//! recent are kept in a ring buffer.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
-use shardloom_sharding::canary::Share;
+use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId, Term};
 
 use crate::access::TokenRole;
 use crate::certificates::RotationPhase;
-use crate::level::Level;
-use crate::member::MemberStanding;
+use crate::level::FormatLevel;
+use crate::member::MembershipState;
 use crate::settings::Setting;
 
-/// Events that are kept: enough for whoever follows to lose its node, find another, and go on.
+/// Maximum number of retained events. This is enough for a subscriber to lose its node, reconnect to another
+/// and resume.
 pub const EVENTS_MAX: usize = 4_096;
-/// Ranges of shards that all kept events name together: scattered shards are a range each, and they are in every snapshot.
+/// Maximum number of shard ranges in all retained events. Non-adjacent shards each need their own range, and
+/// every snapshot includes them.
 pub(crate) const EVENT_RANGES_MAX: usize = 32_768;
 
-/// Shards from the first to the last, both included.
+/// An inclusive range of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardRange {
-    /// The first.
     pub first: ShardId,
-    /// The last.
     pub last: ShardId,
 }
 
-/// Shards that went from one owner to another.
+/// Shards that moved from one owner to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
-    /// Who owned them; nobody before their first epoch.
+pub struct ShardMove {
+    /// The previous owner, or `None` before the first epoch.
     pub from: Option<NodeId>,
-    /// Who owns them.
+    /// The new owner.
     pub to: Option<NodeId>,
-    /// Which.
     pub shards: Vec<ShardRange>,
 }
 
-/// What has happened. One at most for each entry of the control log. Encoded by position: new ones are only ever added at the end.
+/// A cluster event, produced by a control log entry. Variants are encoded by position, so add new ones only
+/// at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// The cluster began.
-    Founded {
-        /// How many shards it has.
-        shard_count: u32,
-    },
+    /// The cluster was bootstrapped.
+    Founded { shard_count: u32 },
     /// A node became a member.
     MemberJoined {
-        /// Which.
         node: NodeId,
-        /// Whether it waits for an operator.
-        standing: MemberStanding,
+        /// Shows whether the node is waiting for an operator's approval.
+        standing: MembershipState,
     },
-    /// A member started with other addresses, zone, capacity or disk.
-    MemberChanged {
-        /// Which.
-        node: NodeId,
-    },
-    /// An operator has added or drains a node.
+    /// A member restarted with different addresses, zone, capacity or disk.
+    MemberChanged { node: NodeId },
+    /// An operator added a node or started to drain it.
     MemberStanding {
-        /// Which.
         node: NodeId,
-        /// What is wanted of it.
-        standing: MemberStanding,
+        /// The new status.
+        standing: MembershipState,
     },
-    /// A node is no member any more.
-    MemberRemoved {
-        /// Which.
-        node: NodeId,
-    },
-    /// A term begins.
-    LeaderChanged {
-        /// Who leads.
-        leader: NodeId,
-        /// The term.
-        term: Term,
-    },
-    /// Others vote.
-    VotersChanged {
-        /// Who.
-        voters: Vec<NodeId>,
-    },
-    /// A change of shards was proposed; they are sealed from now on, until it is committed.
+    /// A node was removed from the cluster.
+    MemberRemoved { node: NodeId },
+    /// A new Raft term started.
+    LeaderChanged { leader: NodeId, term: Term },
+    /// The set of voters changed.
+    VotersChanged { voters: Vec<NodeId> },
+    /// A shard map change was proposed. The shards are sealed until it is committed.
     ShardsProposed {
-        /// The epoch that they would get.
+        /// The proposed epoch.
         epoch: Epoch,
-        /// Which.
         shards: Vec<ShardRange>,
     },
-    /// A change of shards was committed.
+    /// A shard map change was committed.
     ShardsMoved {
-        /// Their epoch now.
+        /// The new epoch.
         epoch: Epoch,
-        /// Which, from whom and to whom; the same node where only replicas have changed.
-        moves: Vec<Moved>,
+        /// The shards, grouped by old and new owner. The two are equal if only the replicas changed.
+        moves: Vec<ShardMove>,
     },
-    /// An operator accepted the loss of data.
+    /// An operator repaired shards, accepting data loss.
     ShardsRepaired {
-        /// The epoch that they would get.
+        /// The proposed epoch.
         epoch: Epoch,
-        /// Which.
         shards: Vec<ShardRange>,
     },
-    /// A workload has a new version.
-    Deployed {
-        /// Its name.
-        name: String,
-        /// The version.
-        version: u64,
-        /// Its component.
-        component: Digest,
-    },
-    /// A new version of a workload runs on a share of the shards.
+    /// A new version of a workload was deployed.
+    Deployed { name: String, version: u64, component: Digest },
+    /// A new version of a workload was deployed to a share of the shards.
     CanaryDeployed {
-        /// Its name.
         name: String,
-        /// The version.
         version: u64,
-        /// Its component.
         component: Digest,
-        /// On how many.
-        share: Share,
+        /// The share of the shards that run the canary.
+        share: CanaryShare,
     },
-    /// A workload's canary runs on all shards.
-    Promoted {
-        /// Its name.
-        name: String,
-        /// The version.
-        version: u64,
-    },
-    /// A workload's canary has ended, or an earlier version is current again.
+    /// A workload's canary was promoted to all shards.
+    Promoted { name: String, version: u64 },
+    /// A workload's canary was ended, or an earlier version became current again.
     RolledBack {
-        /// Its name.
         name: String,
-        /// The version that is current.
+        /// The version that is now current.
         version: u64,
     },
-    /// A workload is gone.
-    Undeployed {
-        /// Its name.
-        name: String,
-    },
-    /// Another weigher weighs.
-    WeigherSet {
-        /// Its component.
-        component: Digest,
-    },
-    /// No weigher weighs.
+    /// A workload was undeployed.
+    Undeployed { name: String },
+    /// A new weigher was set.
+    WeigherSet { component: Digest },
+    /// The weigher was removed.
     WeigherUnset,
-    /// An alarm: the weigher gave no weights.
+    /// An alarm: the weigher returned no weights.
     WeigherFailed {
-        /// Its component.
         component: Digest,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// Shards have other weights.
+    /// The shard weights changed.
     WeightsSet {
-        /// The weigher that gave them.
+        /// The weigher that computed the weights.
         component: Digest,
     },
-    /// Settings have other values.
-    SettingsChanged {
-        /// Which, and what.
-        values: Vec<(Setting, u64)>,
-    },
-    /// A token of the API was made.
-    TokenCreated {
-        /// Its name.
-        name: String,
-        /// What its holder may do.
-        role: TokenRole,
-    },
-    /// A token of the API is good no longer.
-    TokenRevoked {
-        /// Its name.
-        name: String,
-    },
-    /// What the nodes write may be of a newer level of formats.
-    FormatsRaised {
-        /// Which.
-        level: Level,
-    },
-    /// A phase of a rotation of the nodes' certificates begins.
+    /// Settings were changed.
+    SettingsChanged { values: Vec<(Setting, u64)> },
+    /// An API token was created.
+    TokenCreated { name: String, role: TokenRole },
+    /// An API token was revoked or has expired.
+    TokenRevoked { name: String },
+    /// The format level was raised, so nodes may write newer formats.
+    FormatsRaised { level: FormatLevel },
+    /// A phase of a certificate rotation started.
     CertificatesRotating {
-        /// Which authority is to sign them all, counted from 1, that of the founding.
+        /// The number of the CA that will sign all nodes. The bootstrap CA is number 1.
         authority: u64,
-        /// The phase.
         phase: RotationPhase,
     },
-    /// A rotation of the nodes' certificates has ended.
+    /// A certificate rotation completed.
     CertificatesRotated {
-        /// Which authority has signed them all.
+        /// The number of the CA that has signed all nodes.
         authority: u64,
     },
-    /// An alarm: a node is to own no shards.
+    /// An alarm: a node was quarantined, and may not own shards.
     NodeQuarantined {
-        /// Which.
         node: NodeId,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// A node may own shards again.
-    NodeReleased {
-        /// Which.
-        node: NodeId,
-    },
-    /// A backup is restored, and what was deployed runs.
+    /// A node was released from quarantine, and may own shards again.
+    NodeReleased { node: NodeId },
+    /// A backup was restored, and its workloads are running.
     BackupRestored {
-        /// The backup.
         backup: Digest,
-        /// How many workloads run.
+        /// The number of workloads that were deployed.
         workloads: u32,
     },
-    /// The leader hears a member no more.
-    NodeSilent {
-        /// Which.
-        node: NodeId,
-    },
-    /// It hears it again.
-    NodeReturned {
-        /// Which.
-        node: NodeId,
-    },
-    /// The timers of a workload stand still.
-    Paused {
-        /// Its name.
-        name: String,
-    },
-    /// They go on.
-    Resumed {
-        /// Its name.
-        name: String,
-    },
+    /// The leader can no longer reach a member.
+    NodeSilent { node: NodeId },
+    /// The leader can reach a member again.
+    NodeReturned { node: NodeId },
+    /// A workload's timers were paused.
+    Paused { name: String },
+    /// A workload's timers were resumed.
+    Resumed { name: String },
 }
 
 impl Event {
@@ -273,9 +198,8 @@ impl Event {
         "resumed",
     ];
 
-    /// What it is called.
     pub fn name(&self) -> &'static str {
-        let place = match self {
+        let index = match self {
             Event::Founded { .. } => 0,
             Event::MemberJoined { .. } => 1,
             Event::MemberChanged { .. } => 2,
@@ -309,11 +233,12 @@ impl Event {
             Event::Paused { .. } => 30,
             Event::Resumed { .. } => 31,
         };
-        Event::NAMES[place]
+        Event::NAMES[index]
     }
 
-    /// The level of formats that the event needs: below it, it is told to nobody, since it would stand in snapshots.
-    pub(crate) fn level(&self) -> Level {
+    /// Returns the format level that the event requires. Below that level the event is not recorded, because
+    /// it would end up in snapshots.
+    pub(crate) fn level(&self) -> FormatLevel {
         match self {
             Event::Founded { .. }
             | Event::MemberJoined { .. }
@@ -336,20 +261,19 @@ impl Event {
             | Event::TokenRevoked { .. }
             | Event::CanaryDeployed { .. }
             | Event::Promoted { .. }
-            | Event::RolledBack { .. } => Level(1),
+            | Event::RolledBack { .. } => FormatLevel(1),
             Event::FormatsRaised { .. }
             | Event::CertificatesRotating { .. }
             | Event::CertificatesRotated { .. }
             | Event::NodeQuarantined { .. }
-            | Event::NodeReleased { .. } => Level(2),
-            Event::BackupRestored { .. } => Level(4),
-            Event::NodeSilent { .. } | Event::NodeReturned { .. } => Level(5),
-            Event::Paused { .. } | Event::Resumed { .. } => Level(6),
+            | Event::NodeReleased { .. } => FormatLevel(2),
+            Event::BackupRestored { .. } => FormatLevel(4),
+            Event::NodeSilent { .. } | Event::NodeReturned { .. } => FormatLevel(5),
+            Event::Paused { .. } | Event::Resumed { .. } => FormatLevel(6),
         }
     }
 
-    /// How many ranges it names.
-    fn ranges(&self) -> usize {
+    fn range_count(&self) -> usize {
         match self {
             Event::ShardsProposed { shards, .. } | Event::ShardsRepaired { shards, .. } => shards.len(),
             Event::ShardsMoved { moves, .. } => moves.iter().map(|moved| moved.shards.len()).sum(),
@@ -358,7 +282,7 @@ impl Event {
     }
 }
 
-/// The ranges that these shards make; they come in order.
+/// Merges shards, which must be in ascending order, into ranges.
 pub(crate) fn ranges(shards: impl IntoIterator<Item = ShardId>) -> Vec<ShardRange> {
     let mut ranges: Vec<ShardRange> = Vec::new();
     for shard in shards {
@@ -370,42 +294,42 @@ pub(crate) fn ranges(shards: impl IntoIterator<Item = ShardId>) -> Vec<ShardRang
     ranges
 }
 
-/// The newest events, each under the index of its entry.
+/// The most recent events, each with the index of its entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRing {
     events: VecDeque<(u64, Event)>,
     ranges: usize,
-    /// Index of the newest event that is not kept any more; 0 if all are.
+    /// The index of the newest evicted event, or 0 if none was evicted.
     dropped_to: u64,
 }
 
-/// What is kept of the events after an index.
+/// The retained events after an index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EventsAfter {
-    /// If some that came after it are not kept any more: the index of the last of them.
+pub struct EventPage {
+    /// The index of the last evicted event, if any of the requested events were evicted.
     pub gap: Option<u64>,
-    /// Those that are kept, the oldest first.
+    /// The retained events, oldest first.
     pub events: Vec<(u64, Event)>,
 }
 
 impl EventRing {
-    /// Adds what happened at an index, which is higher than all before.
+    /// Appends an event. `index` must not be lower than that of any earlier event.
     pub fn add(&mut self, index: u64, event: Event) {
-        self.ranges += event.ranges();
+        self.ranges += event.range_count();
         self.events.push_back((index, event));
         while self.events.len() > EVENTS_MAX || (self.ranges > EVENT_RANGES_MAX && self.events.len() > 1) {
             let Some((index, event)) = self.events.pop_front() else { return };
-            self.ranges -= event.ranges();
+            self.ranges -= event.range_count();
             self.dropped_to = index;
         }
     }
 
-    /// At most so many of the events after an index, the oldest first.
-    pub fn after(&self, index: u64, most: usize) -> EventsAfter {
+    /// Returns up to `limit` events after `index`, oldest first.
+    pub fn after(&self, index: u64, limit: usize) -> EventPage {
         let first = self.events.partition_point(|(at, _)| *at <= index);
-        EventsAfter {
+        EventPage {
             gap: (index < self.dropped_to).then_some(self.dropped_to),
-            events: self.events.range(first..).take(most).cloned().collect(),
+            events: self.events.range(first..).take(limit).cloned().collect(),
         }
     }
 }
@@ -419,15 +343,15 @@ mod tests {
     }
 
     #[test]
-    fn shards_in_a_row_are_one_range() {
+    fn adjacent_shards_form_one_range() {
         let shards = [0, 1, 2, 5, 7, 8].map(ShardId);
-        let told: Vec<_> = ranges(shards).iter().map(|range| (range.first.0, range.last.0)).collect();
-        assert_eq!(told, [(0, 2), (5, 5), (7, 8)]);
+        let merged: Vec<_> = ranges(shards).iter().map(|range| (range.first.0, range.last.0)).collect();
+        assert_eq!(merged, [(0, 2), (5, 5), (7, 8)]);
         assert!(ranges([]).is_empty());
     }
 
     #[test]
-    fn who_asks_from_where_it_was_misses_nothing_and_is_told_of_a_gap() {
+    fn reader_resumes_and_sees_gaps() {
         let mut ring = EventRing::default();
         for index in 1..=EVENTS_MAX as u64 {
             ring.add(2 * index, undeployed(index));
@@ -435,20 +359,20 @@ mod tests {
         assert_eq!(ring.after(0, 2).events.iter().map(|(at, _)| *at).collect::<Vec<_>>(), [2, 4]);
         assert_eq!(ring.after(0, 1).gap, None);
         ring.add(100_000, undeployed(0));
-        assert_eq!(ring.after(0, 1), EventsAfter { gap: Some(2), events: vec![(4, undeployed(2))] });
+        assert_eq!(ring.after(0, 1), EventPage { gap: Some(2), events: vec![(4, undeployed(2))] });
         assert_eq!(ring.after(1, 1).gap, Some(2));
         assert_eq!(ring.after(2, 1).gap, None, "it has had all that is gone");
-        assert_eq!(ring.after(100_000, 9), EventsAfter::default());
+        assert_eq!(ring.after(100_000, 9), EventPage::default());
     }
 
     #[test]
-    fn scattered_shards_are_bounded_too() {
+    fn range_count_is_limited() {
         let mut ring = EventRing::default();
         let scattered = ranges((0..10_000).map(|number| ShardId(2 * number)));
         for index in 1..=100 {
             ring.add(index, Event::ShardsProposed { epoch: Epoch(index), shards: scattered.clone() });
         }
-        let kept = ring.after(0, usize::MAX);
-        assert_eq!((kept.events.len(), kept.gap), (EVENT_RANGES_MAX / 10_000, Some(97)));
+        let page = ring.after(0, usize::MAX);
+        assert_eq!((page.events.len(), page.gap), (EVENT_RANGES_MAX / 10_000, Some(97)));
     }
 }

@@ -1,10 +1,11 @@
-//! Which members are to own no shards, and why: those in quarantine, and those without the labels that workloads ask for.
+//! Members that must not own shards: quarantined nodes, and nodes that lack labels which workloads require.
 //!
-//! There is one shard map for all workloads, so what one of them asks for holds for all shards. What it asks for is its name's, not a version's: the last
-//! deploy says it.
+//! All workloads share one shard map, so one workload's required labels apply to all shards. The requirement
+//! belongs to the workload, not to a version, and the latest deploy sets it.
 //!
-//! A node in quarantine keeps its replicas and its vote, and confirms as before. An operator alone releases it: whatever made it end again and again is
-//! still there until somebody has looked, and a node that is quiet since it has nothing to do proves nothing.
+//! A quarantined node keeps its replicas and its vote, and still acknowledges writes. Only an operator can
+//! release it. The cause of its repeated crashes remains until someone investigates, and a node that is
+//! stable while idle proves nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,60 +14,56 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::leader::may_be_quarantined;
 
-use crate::member::{Member, MemberStanding};
+use crate::member::{Member, MembershipState};
 
-/// Bytes of the reason that is kept: a sentence or two.
+/// Maximum length of a quarantine reason: enough for a sentence or two.
 pub const QUARANTINE_REASON_BYTES_MAX: usize = 512;
 
-/// Why a node is in quarantine.
+/// The record of a node's quarantine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quarantine {
-    /// The index of the entry that brought it there.
+pub struct QuarantineRecord {
+    /// The index of the entry that quarantined the node.
     pub since: u64,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason: String,
 }
 
-/// Why a node is not brought into quarantine, or out of it.
+/// The reason why a node could not be quarantined or released.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum QuarantineRefused {
-    /// It is there.
+pub enum QuarantineError {
     #[error("node {0} is already quarantined")]
     Already(NodeId),
-    /// It is not there.
     #[error("node {0} is not quarantined: check its status with `shardloom nodes`")]
     NotThere(NodeId),
-    /// Too few others would be left.
+    /// Too few other nodes would remain.
     #[error(
         "cannot quarantine node {node}: {quarantined} of {active} active nodes would be quarantined, but \
          fewer than half are allowed. Release another node with `shardloom node release`, or add nodes"
     )]
     TooMany {
-        /// The node.
         node: NodeId,
-        /// How many there would be.
+        /// The number of nodes that would be quarantined.
         quarantined: usize,
-        /// Of how many.
+        /// The number of active nodes.
         active: usize,
     },
-    /// The reason is too long.
     #[error("the quarantine reason must be at most {QUARANTINE_REASON_BYTES_MAX} bytes")]
     LongReason,
 }
 
-/// Why a workload may not ask for some labels.
+/// The reason why a workload may not require a set of labels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum LabelsRefused {
-    /// Nobody could own shards.
+pub enum LabelsError {
+    /// No node would be eligible to own shards.
     #[error(
         "no active node has all required labels: {labels}. Workloads share one shard map, so a shard owner \
          needs the labels of every workload. Start nodes with `--label KEY=VALUE` first"
     )]
     Nobody {
-        /// All that would be asked for.
+        /// All labels that would be required.
         labels: String,
     },
-    /// Too many, or too long.
+    /// The labels are too many or too long.
     #[error(
         "a workload can require at most {REQUIRED_LABELS_MAX} labels of up to {REQUIRED_LABEL_BYTES_MAX} \
          bytes each"
@@ -74,30 +71,27 @@ pub enum LabelsRefused {
     TooMuch,
 }
 
-/// Labels, by their keys.
+/// Label values by key.
 pub type Labels = BTreeMap<String, String>;
 
-/// Labels that one workload may ask for.
+/// Maximum number of labels that one workload may require.
 pub const REQUIRED_LABELS_MAX: usize = 16;
-/// Bytes of the key and of the value of a label that is asked for.
+/// Maximum combined length of the key and value of a required label.
 pub const REQUIRED_LABEL_BYTES_MAX: usize = 256;
 
-/// The members that are to own no shards.
+/// The conditions that exclude members from owning shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exclusions {
-    quarantined: BTreeMap<NodeId, Quarantine>,
-    /// What workloads ask of the owners of shards, by their names.
+    quarantined: BTreeMap<NodeId, QuarantineRecord>,
+    /// The labels that each workload requires of shard owners, by workload name.
     required: BTreeMap<String, Labels>,
 }
 
-/// A label that a workload asks for.
+/// A label that a workload requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequiredLabel<'a> {
-    /// The workload.
     pub workload: &'a str,
-    /// The label's key.
     pub key: &'a str,
-    /// Its value.
     pub value: &'a str,
 }
 
@@ -108,89 +102,89 @@ impl fmt::Display for RequiredLabel<'_> {
 }
 
 impl Exclusions {
-    /// Why the node is in quarantine, if it is.
-    pub fn quarantine(&self, node: NodeId) -> Option<&Quarantine> {
+    /// Returns the node's quarantine record, if it is quarantined.
+    pub fn quarantine(&self, node: NodeId) -> Option<&QuarantineRecord> {
         self.quarantined.get(&node)
     }
 
-    /// Brings a member into quarantine.
-    pub(crate) fn begin(
+    /// Quarantines a member.
+    pub(crate) fn start_quarantine(
         &mut self,
         index: u64,
         node: NodeId,
         reason: String,
         members: &BTreeMap<NodeId, Member>,
-    ) -> Result<(), QuarantineRefused> {
+    ) -> Result<(), QuarantineError> {
         if self.quarantined.contains_key(&node) {
-            return Err(QuarantineRefused::Already(node));
+            return Err(QuarantineError::Already(node));
         }
         if reason.len() > QUARANTINE_REASON_BYTES_MAX {
-            return Err(QuarantineRefused::LongReason);
+            return Err(QuarantineError::LongReason);
         }
-        let active = members.values().filter(|member| member.standing == MemberStanding::Active);
+        let active = members.values().filter(|member| member.standing == MembershipState::Active);
         let others = active.clone().filter(|member| self.quarantined.contains_key(&member.node));
         let (quarantined, active) = (others.count() + 1, active.count());
         if !may_be_quarantined(quarantined, active) {
-            return Err(QuarantineRefused::TooMany { node, quarantined, active });
+            return Err(QuarantineError::TooMany { node, quarantined, active });
         }
-        self.quarantined.insert(node, Quarantine { since: index, reason });
+        self.quarantined.insert(node, QuarantineRecord { since: index, reason });
         Ok(())
     }
 
-    /// Takes a member out of quarantine.
-    pub(crate) fn end(&mut self, node: NodeId) -> Result<(), QuarantineRefused> {
-        self.quarantined.remove(&node).map(drop).ok_or(QuarantineRefused::NotThere(node))
+    /// Releases a member from quarantine.
+    pub(crate) fn release(&mut self, node: NodeId) -> Result<(), QuarantineError> {
+        self.quarantined.remove(&node).map(drop).ok_or(QuarantineError::NotThere(node))
     }
 
-    /// What a workload asks of the owners of shards.
+    /// Returns the labels that a workload requires of shard owners.
     pub fn required_by(&self, workload: &str) -> Option<&Labels> {
         self.required.get(workload)
     }
 
-    /// All labels that workloads ask for.
+    /// Returns the required labels of all workloads.
     pub fn required(&self) -> impl Iterator<Item = RequiredLabel<'_>> {
         self.required.iter().flat_map(|(workload, labels)| {
             labels.iter().map(move |(key, value)| RequiredLabel { workload, key, value })
         })
     }
 
-    /// What is asked for that a node with these labels does not have.
-    pub fn lacking<'a>(&'a self, labels: &'a Labels) -> impl Iterator<Item = RequiredLabel<'a>> {
+    /// Returns the required labels that are missing from `labels`.
+    pub fn missing_labels<'a>(&'a self, labels: &'a Labels) -> impl Iterator<Item = RequiredLabel<'a>> {
         self.required().filter(move |label| labels.get(label.key).map(String::as_str) != Some(label.value))
     }
 
-    /// Notes what a workload asks for from now on; nothing, where it is gone.
-    pub(crate) fn require(&mut self, workload: &str, labels: Labels) {
+    /// Sets a workload's required labels. Pass an empty set when the workload is undeployed.
+    pub(crate) fn set_required_labels(&mut self, workload: &str, labels: Labels) {
         match labels.is_empty() {
             true => drop(self.required.remove(workload)),
             false => drop(self.required.insert(workload.to_owned(), labels)),
         }
     }
 
-    /// Whether some active member has all that would be asked for, if a workload asked for these.
-    pub(crate) fn check(
+    /// Checks that some active member would still have every required label if `workload` required `labels`.
+    pub(crate) fn check_required_labels(
         &self,
         workload: &str,
         labels: &Labels,
         members: &BTreeMap<NodeId, Member>,
-    ) -> Result<(), LabelsRefused> {
+    ) -> Result<(), LabelsError> {
         let fits = |(key, value): (&String, &String)| key.len() + value.len() <= REQUIRED_LABEL_BYTES_MAX;
         if labels.len() > REQUIRED_LABELS_MAX || !labels.iter().all(fits) {
-            return Err(LabelsRefused::TooMuch);
+            return Err(LabelsError::TooMuch);
         }
-        let mut then = self.clone();
-        then.require(workload, labels.clone());
-        let active = members.values().filter(|member| member.standing == MemberStanding::Active);
-        match active.into_iter().any(|member| then.lacking(&member.labels).next().is_none()) {
+        let mut proposed = self.clone();
+        proposed.set_required_labels(workload, labels.clone());
+        let active = members.values().filter(|member| member.standing == MembershipState::Active);
+        match active.into_iter().any(|member| proposed.missing_labels(&member.labels).next().is_none()) {
             true => Ok(()),
-            false => Err(LabelsRefused::Nobody {
-                labels: then.required().map(|label| label.to_string()).collect::<Vec<_>>().join(", "),
+            false => Err(LabelsError::Nobody {
+                labels: proposed.required().map(|label| label.to_string()).collect::<Vec<_>>().join(", "),
             }),
         }
     }
 
-    /// Forgets a node that is no member any more.
-    pub(crate) fn forget(&mut self, node: NodeId) {
+    /// Drops the record of a removed member.
+    pub(crate) fn remove_member(&mut self, node: NodeId) {
         self.quarantined.remove(&node);
     }
 }
@@ -203,15 +197,15 @@ mod tests {
 
     use super::*;
     use crate::operations::{
-        self, DeployOnLabels, DeployWorkload, Founding, Release, RemoveMember, RemoveWorkload,
+        self, BootstrapConfig, DeployOnLabels, DeployWorkload, Release, RemoveMember, RemoveWorkload,
     };
-    use crate::{Author, ControlCommand, ControlState, Event, Outcome, Refused};
+    use crate::{Author, ControlCommand, ControlOutcome, ControlRejection, ControlState, Event};
 
-    /// A cluster of so many nodes, numbered from 1.
+    /// Returns a cluster of `nodes` members, numbered from 1.
     fn cluster(nodes: u64) -> Option<ControlState> {
         let mut state = None;
-        let found = ControlCommand::Found(Box::new(Founding::example()));
-        ControlState::apply(&mut state, 1, Term(1), found).0.unwrap();
+        let bootstrap = ControlCommand::Found(Box::new(BootstrapConfig::example()));
+        ControlState::apply(&mut state, 1, Term(1), bootstrap).0.unwrap();
         let cluster = state.as_mut().unwrap();
         for node in 2..=nodes {
             let member = Member { node: NodeId(node), ..cluster.founding.founder.clone() };
@@ -227,7 +221,7 @@ mod tests {
         state: &mut Option<ControlState>,
         index: u64,
         command: ControlCommand,
-    ) -> Result<Outcome, Refused> {
+    ) -> Result<ControlOutcome, ControlRejection> {
         ControlState::apply(state, index, Term(1), command.by(Author::Token("ci".into()))).0
     }
 
@@ -239,19 +233,19 @@ mod tests {
     }
 
     #[test]
-    fn a_quarantine_is_kept_with_its_reason_until_it_is_released_or_the_node_is_removed() {
+    fn quarantine_lasts_until_release_or_removal() {
         let mut state = cluster(5);
         apply(&mut state, 2, quarantine(3)).unwrap();
         apply(&mut state, 3, quarantine(4)).unwrap();
-        let told = |state: &Option<ControlState>, node| {
+        let record = |state: &Option<ControlState>, node| {
             let quarantine = state.as_ref().unwrap().later.exclusions.quarantine(NodeId(node)).cloned();
             quarantine.map(|quarantine| (quarantine.since, quarantine.reason))
         };
-        assert_eq!(told(&state, 3), Some((2, "it ends again and again".into())));
+        assert_eq!(record(&state, 3), Some((2, "it ends again and again".into())));
         apply(&mut state, 4, ControlCommand::Release(Release { node: NodeId(3) })).unwrap();
         apply(&mut state, 5, ControlCommand::RemoveMember(RemoveMember { node: NodeId(4), force: false }))
             .unwrap();
-        assert_eq!((told(&state, 3), told(&state, 4)), (None, None));
+        assert_eq!((record(&state, 3), record(&state, 4)), (None, None));
         let state = state.unwrap();
         let events = state.events.after(1, usize::MAX).events;
         let reason = "it ends again and again".to_owned();
@@ -263,29 +257,29 @@ mod tests {
     }
 
     #[test]
-    fn fewer_than_half_of_the_active_nodes_are_in_quarantine() {
-        let refused = |outcome: Result<Outcome, Refused>| outcome.unwrap_err().to_string();
+    fn only_minority_can_be_quarantined() {
+        let rejection = |outcome: Result<ControlOutcome, ControlRejection>| outcome.unwrap_err().to_string();
         let mut state = cluster(2);
-        assert!(refused(apply(&mut state, 2, quarantine(1))).contains("1 of 2 active nodes"));
+        assert!(rejection(apply(&mut state, 2, quarantine(1))).contains("1 of 2 active nodes"));
         let mut state = cluster(3);
         apply(&mut state, 2, quarantine(1)).unwrap();
-        assert!(refused(apply(&mut state, 3, quarantine(2))).contains("2 of 3 active nodes"));
-        assert!(refused(apply(&mut state, 4, quarantine(1))).contains("already"));
-        assert!(refused(apply(&mut state, 5, quarantine(9))).contains("no node"));
+        assert!(rejection(apply(&mut state, 3, quarantine(2))).contains("2 of 3 active nodes"));
+        assert!(rejection(apply(&mut state, 4, quarantine(1))).contains("already"));
+        assert!(rejection(apply(&mut state, 5, quarantine(9))).contains("no node"));
         let release = |node| ControlCommand::Release(Release { node: NodeId(node) });
-        assert!(refused(apply(&mut state, 6, release(2))).contains("not quarantined"));
+        assert!(rejection(apply(&mut state, 6, release(2))).contains("not quarantined"));
         let long =
             ControlCommand::Quarantine(operations::Quarantine { node: NodeId(2), reason: "x".repeat(513) });
         apply(&mut state, 7, release(1)).unwrap();
-        assert!(refused(apply(&mut state, 8, long)).contains("512 bytes"));
+        assert!(rejection(apply(&mut state, 8, long)).contains("512 bytes"));
     }
 
     #[test]
-    fn what_a_workload_asks_for_is_what_its_last_deploy_says() {
+    fn latest_deploy_sets_required_labels() {
         let mut state = cluster(3);
         let label = |key: &str, value: &str| Labels::from([(key.to_owned(), value.to_owned())]);
         state.as_mut().unwrap().members.get_mut(&NodeId(2)).unwrap().labels = label("disk", "nvme");
-        let spec = WorkloadSpec::of(Digest([1; 32]));
+        let spec = WorkloadSpec::new(Digest([1; 32]));
         let deploy = |name: &str, replaces, labels| {
             ControlCommand::DeployOnLabels(DeployOnLabels {
                 name: name.into(),
@@ -294,27 +288,31 @@ mod tests {
                 labels,
             })
         };
-        let lack = |state: &Option<ControlState>| {
+        let ineligible = |state: &Option<ControlState>| {
             let state = state.as_ref().unwrap();
-            let lacks = |member: &&Member| state.later.exclusions.lacking(&member.labels).next().is_some();
+            let lacks =
+                |member: &&Member| state.later.exclusions.missing_labels(&member.labels).next().is_some();
             state.members.values().filter(lacks).map(|member| member.node.0).collect::<Vec<_>>()
         };
-        let refused = apply(&mut state, 2, deploy("w", 0, label("disk", "tape"))).unwrap_err().to_string();
-        assert!(refused.contains("disk=tape (required by w)") && lack(&state).is_empty(), "{refused}");
+        let rejection = apply(&mut state, 2, deploy("w", 0, label("disk", "tape"))).unwrap_err().to_string();
+        assert!(
+            rejection.contains("disk=tape (required by w)") && ineligible(&state).is_empty(),
+            "{rejection}"
+        );
         assert!(!state.as_ref().unwrap().workloads.contains_key("w"), "it is not deployed either");
         apply(&mut state, 3, deploy("w", 0, label("disk", "nvme"))).unwrap();
-        assert_eq!(lack(&state), [1, 3]);
-        // What two ask for together nobody has.
+        assert_eq!(ineligible(&state), [1, 3]);
+        // No node has the labels of both workloads.
         apply(&mut state, 4, deploy("x", 0, label("disk", "ssd"))).unwrap_err();
         let plain = |replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec: spec.clone(), replaces })
         };
         apply(&mut state, 5, plain(9)).unwrap_err();
-        assert_eq!(lack(&state), [1, 3], "that deploy was refused");
+        assert_eq!(ineligible(&state), [1, 3], "that deploy was refused");
         apply(&mut state, 6, plain(3)).unwrap();
-        assert!(lack(&state).is_empty(), "it asks for nothing any more");
+        assert!(ineligible(&state).is_empty(), "it asks for nothing any more");
         apply(&mut state, 7, deploy("w", 6, label("disk", "nvme"))).unwrap();
         apply(&mut state, 8, ControlCommand::RemoveWorkload(RemoveWorkload { name: "w".into() })).unwrap();
-        assert!(lack(&state).is_empty(), "it is gone");
+        assert!(ineligible(&state).is_empty(), "it is gone");
     }
 }

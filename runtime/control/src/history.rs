@@ -1,4 +1,5 @@
-//! Why shards are where they are: the last changes of each, with the reasons that the control log knows.
+//! The placement history of shards: the most recent changes of each shard, with the reasons known to the
+//! control log.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,125 +10,131 @@ use shardloom_sharding::map::ShardMap;
 use shardloom_sharding::protocol::control::Assignment;
 
 use crate::exclusions::Exclusions;
-use crate::level::Level;
-use crate::member::{Member, MemberStanding};
+use crate::level::FormatLevel;
+use crate::member::{Member, MembershipState};
 
-/// Changes that are kept of each shard: what an operator wants to look back on, at some 40 bytes each in every snapshot.
+/// Maximum number of changes retained per shard. This is enough for an operator to review, and each change
+/// adds about 40 bytes to every snapshot.
 pub const CHANGES_PER_SHARD_MAX: usize = 8;
 
-/// Why the leader did not count on a node when it planned.
+/// The reason why the leader treated a node as unavailable when it planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Absence {
-    /// Its lease had run out.
+pub enum AbsenceReason {
+    /// The node's lease had expired.
     Silent,
-    /// Its process was about to end.
+    /// The node was shutting down.
     Leaving,
-    /// It had no room on its disk.
+    /// The node's disk was full.
     Full,
 }
 
-impl Absence {
-    /// The level of formats that it needs.
-    pub(crate) fn level(self) -> Level {
+impl AbsenceReason {
+    /// Returns the format level that this variant requires.
+    pub(crate) fn level(self) -> FormatLevel {
         match self {
-            Absence::Silent | Absence::Leaving | Absence::Full => Level(1),
+            AbsenceReason::Silent | AbsenceReason::Leaving | AbsenceReason::Full => FormatLevel(1),
         }
     }
 }
 
-/// Why a shard was changed. Encoded by position: new ones are only ever added at the end.
+/// The reason for a shard change. Variants are encoded by position, so add new ones only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Reason {
-    /// It had no owner before.
+pub enum ChangeReason {
+    /// The shard had no owner yet.
     First,
-    /// An operator accepted the loss of data.
+    /// An operator accepted data loss.
     Repaired,
-    /// The node was no member any more.
+    /// The node had been removed from the cluster.
     Removed(NodeId),
-    /// An operator drains the node.
+    /// An operator is draining the node.
     Draining(NodeId),
-    /// The node's lease had run out.
+    /// The node's lease had expired.
     Silent(NodeId),
-    /// The node was about to end.
+    /// The node was shutting down.
     Leaving(NodeId),
-    /// The node had no room on its disk.
+    /// The node's disk was full.
     Full(NodeId),
-    /// The node came back with another disk.
+    /// The node came back with a different disk.
     NewDisk(NodeId),
-    /// The node had come to have nothing yet.
+    /// The node was new, and held no shards yet.
     Newcomer(NodeId),
-    /// It had fewer replicas than are wanted.
+    /// The shard had fewer replicas than configured.
     TooFew,
-    /// It had more replicas than are wanted.
+    /// The shard had more replicas than configured.
     TooMany,
-    /// What nodes carry, or how replicas lie in zones, was made more even.
+    /// The change balanced the load of nodes, or the spread of replicas across zones.
     Levelled,
-    /// Nothing but its epoch: its owner had started again, or the change before had got stuck.
+    /// Only the epoch changed, because the owner had restarted or the previous change was stuck.
     Anew,
-    /// The node is in quarantine.
+    /// The node is quarantined.
     Quarantined(NodeId),
-    /// The node lacks a label that a workload asks for.
+    /// The node lacks a label that a workload requires.
     LabelMissing(NodeId),
 }
 
-/// One change of a shard.
+/// A committed change of one shard's assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochChange {
-    /// Where it was committed.
+    /// The index at which the change was committed.
     pub index: u64,
-    /// Where it was proposed: the shard's epoch from then on.
+    /// The shard's new epoch, which is the index at which the change was proposed.
     pub epoch: Epoch,
-    /// Who owned it; nobody before the first.
+    /// The previous owner, or `None` for the first assignment.
     pub from: Option<NodeId>,
-    /// Who owns it since.
+    /// The new owner.
     pub to: Option<NodeId>,
-    /// Who holds it since, and did not.
+    /// The nodes that gained a replica.
     pub gained: Vec<NodeId>,
-    /// Who held it, and does not since.
+    /// The nodes that lost their replica.
     pub lost: Vec<NodeId>,
-    /// Why, as the control log knew when it was proposed.
-    pub reasons: Vec<Reason>,
+    /// The reasons, as known to the control log when the change was proposed.
+    pub reasons: Vec<ChangeReason>,
 }
 
-/// The last changes of all shards, and the reasons of those under way.
+/// The most recent changes of all shards, and the reasons for pending changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct History {
+pub struct ShardHistory {
     changes: BTreeMap<ShardId, VecDeque<EpochChange>>,
-    pending: BTreeMap<ShardId, Vec<Reason>>,
+    pending: BTreeMap<ShardId, Vec<ChangeReason>>,
 }
 
-/// What a proposal was made of.
-pub(crate) struct Circumstances<'a> {
-    /// The members.
+/// The state of the cluster when a proposal was made.
+pub(crate) struct ProposalContext<'a> {
     pub(crate) members: &'a BTreeMap<NodeId, Member>,
-    /// Those of them that hold nothing yet.
+    /// The members that hold no replicas yet.
     pub(crate) newcomers: &'a BTreeSet<NodeId>,
-    /// On whom the leader did not count.
-    pub(crate) absent: &'a BTreeMap<NodeId, Absence>,
-    /// Who is to own no shards.
+    /// The nodes that the leader treated as unavailable.
+    pub(crate) absent: &'a BTreeMap<NodeId, AbsenceReason>,
+    /// The members that must not own shards.
     pub(crate) exclusions: &'a Exclusions,
-    /// Whether an operator wants it.
+    /// Whether the proposal is an operator's repair.
     pub(crate) repair: bool,
 }
 
-impl History {
-    /// The changes of a shard that are kept, the oldest first.
-    pub fn of(&self, shard: ShardId) -> impl Iterator<Item = &EpochChange> {
+impl ShardHistory {
+    /// Returns the retained changes of a shard, oldest first.
+    pub fn changes(&self, shard: ShardId) -> impl Iterator<Item = &EpochChange> {
         self.changes.get(&shard).into_iter().flatten()
     }
 
-    /// Why the change that is proposed for a shard is.
-    pub fn pending(&self, shard: ShardId) -> &[Reason] {
+    /// Returns the reasons for a shard's pending change.
+    pub fn pending(&self, shard: ShardId) -> &[ChangeReason] {
         self.pending.get(&shard).map_or(&[], Vec::as_slice)
     }
 
-    /// Notes why a change is proposed.
-    pub(crate) fn proposed(&mut self, shard: ShardId, reasons: Vec<Reason>) {
+    /// Records the reasons for a proposed change.
+    pub(crate) fn record_proposal(&mut self, shard: ShardId, reasons: Vec<ChangeReason>) {
         self.pending.insert(shard, reasons);
     }
 
-    /// Notes that what was proposed is committed at an index.
-    pub(crate) fn committed(&mut self, index: u64, shard: ShardId, before: &Assignment, after: &Assignment) {
+    /// Records that the proposed change was committed at `index`.
+    pub(crate) fn record_commit(
+        &mut self,
+        index: u64,
+        shard: ShardId,
+        before: &Assignment,
+        after: &Assignment,
+    ) {
         let reasons = self.pending.remove(&shard).unwrap_or_default();
         let changes = self.changes.entry(shard).or_default();
         if changes.len() == CHANGES_PER_SHARD_MAX {
@@ -138,69 +145,76 @@ impl History {
             epoch: after.epoch,
             from: before.owner,
             to: after.owner,
-            gained: beyond(after, before),
-            lost: beyond(before, after),
+            gained: replica_difference(after, before),
+            lost: replica_difference(before, after),
             reasons,
         });
     }
 }
 
-/// The nodes that hold one assignment on a node that does not hold the other.
-fn beyond(one: &Assignment, other: &Assignment) -> Vec<NodeId> {
+/// Returns the nodes that have a replica in `assignment` but not in `other`.
+fn replica_difference(assignment: &Assignment, other: &Assignment) -> Vec<NodeId> {
     let others: BTreeSet<NodeId> = other.replicas.iter().map(|replica| replica.node).collect();
-    one.replicas.iter().map(|replica| replica.node).filter(|node| !others.contains(node)).collect()
+    assignment.replicas.iter().map(|replica| replica.node).filter(|node| !others.contains(node)).collect()
 }
 
-/// Why a shard is to go from one assignment to another.
-pub(crate) fn reasons(before: &Assignment, after: &Assignment, at: &Circumstances<'_>) -> Vec<Reason> {
+/// Returns the reasons for changing a shard from one assignment to another.
+pub(crate) fn reasons(
+    before: &Assignment,
+    after: &Assignment,
+    context: &ProposalContext<'_>,
+) -> Vec<ChangeReason> {
     if before.owner.is_none() {
-        return vec![Reason::First];
+        return vec![ChangeReason::First];
     }
-    if at.repair {
-        return vec![Reason::Repaired];
+    if context.repair {
+        return vec![ChangeReason::Repaired];
     }
-    let left = before.replicas.iter().filter(|replica| !after.has_replica(**replica));
-    let mut left: Vec<Replica> = left.copied().collect();
+    let departing = before.replicas.iter().filter(|replica| !after.has_replica(**replica));
+    let mut departing: Vec<Replica> = departing.copied().collect();
     let owner = before.owner.filter(|_| before.owner != after.owner);
     let owned = before.replicas.iter().filter(|replica| Some(replica.node) == owner);
-    left.extend(owned);
-    let mut reasons: BTreeSet<Reason> = left.iter().filter_map(|replica| why_left(*replica, at)).collect();
+    departing.extend(owned);
+    let mut reasons: BTreeSet<ChangeReason> =
+        departing.iter().filter_map(|replica| departure_reason(*replica, context)).collect();
     if !reasons.is_empty() {
         return reasons.into_iter().collect();
     }
-    let gained = beyond(after, before);
-    let taking = gained.iter().copied().chain(after.owner.filter(|_| owner.is_some()));
-    // Who has nothing yet owns nothing and holds nothing.
-    reasons.extend(taking.filter(|node| at.newcomers.contains(node)).map(Reason::Newcomer));
-    let (now, then) = (after.replicas.len(), before.replicas.len());
-    let also = match now.cmp(&then) {
-        Ordering::Greater => Some(Reason::TooFew),
-        Ordering::Less => Some(Reason::TooMany),
-        Ordering::Equal if owner.is_none() && gained.is_empty() => Some(Reason::Anew),
-        Ordering::Equal => reasons.is_empty().then_some(Reason::Levelled),
+    let gained = replica_difference(after, before);
+    let receivers = gained.iter().copied().chain(after.owner.filter(|_| owner.is_some()));
+    // A newcomer neither owns a shard nor holds a replica.
+    reasons.extend(receivers.filter(|node| context.newcomers.contains(node)).map(ChangeReason::Newcomer));
+    let (count_after, count_before) = (after.replicas.len(), before.replicas.len());
+    let extra = match count_after.cmp(&count_before) {
+        Ordering::Greater => Some(ChangeReason::TooFew),
+        Ordering::Less => Some(ChangeReason::TooMany),
+        Ordering::Equal if owner.is_none() && gained.is_empty() => Some(ChangeReason::Anew),
+        Ordering::Equal => reasons.is_empty().then_some(ChangeReason::Levelled),
     };
-    reasons.extend(also);
+    reasons.extend(extra);
     reasons.into_iter().collect()
 }
 
-/// Why a node is to give something up, if not for the others' sake.
-fn why_left(replica: Replica, at: &Circumstances<'_>) -> Option<Reason> {
+/// Returns the reason why a node loses a replica or ownership, unless that is only to balance other nodes.
+fn departure_reason(replica: Replica, context: &ProposalContext<'_>) -> Option<ChangeReason> {
     let node = replica.node;
-    let Some(member) = at.members.get(&node) else { return Some(Reason::Removed(node)) };
-    if member.standing == MemberStanding::Draining {
-        return Some(Reason::Draining(node));
+    let Some(member) = context.members.get(&node) else { return Some(ChangeReason::Removed(node)) };
+    if member.standing == MembershipState::Draining {
+        return Some(ChangeReason::Draining(node));
     }
-    match at.absent.get(&node) {
-        Some(Absence::Silent) => Some(Reason::Silent(node)),
-        Some(Absence::Leaving) => Some(Reason::Leaving(node)),
-        Some(Absence::Full) => Some(Reason::Full(node)),
-        None if at.exclusions.quarantine(node).is_some() => Some(Reason::Quarantined(node)),
-        None if at.exclusions.lacking(&member.labels).next().is_some() => Some(Reason::LabelMissing(node)),
-        None => (member.disk != replica.disk).then_some(Reason::NewDisk(node)),
+    match context.absent.get(&node) {
+        Some(AbsenceReason::Silent) => Some(ChangeReason::Silent(node)),
+        Some(AbsenceReason::Leaving) => Some(ChangeReason::Leaving(node)),
+        Some(AbsenceReason::Full) => Some(ChangeReason::Full(node)),
+        None if context.exclusions.quarantine(node).is_some() => Some(ChangeReason::Quarantined(node)),
+        None if context.exclusions.missing_labels(&member.labels).next().is_some() => {
+            Some(ChangeReason::LabelMissing(node))
+        }
+        None => (member.disk != replica.disk).then_some(ChangeReason::NewDisk(node)),
     }
 }
 
-/// The members that hold no replica of any shard.
+/// Returns the members that hold no replica of any shard.
 pub(crate) fn newcomers(members: &BTreeMap<NodeId, Member>, map: &ShardMap) -> BTreeSet<NodeId> {
     let mut newcomers: BTreeSet<NodeId> = members.keys().copied().collect();
     for shard in map.shards() {
@@ -216,9 +230,9 @@ mod tests {
     use shardloom_sharding::ids::DiskId;
 
     use super::*;
-    use crate::Founding;
+    use crate::BootstrapConfig;
 
-    fn at_nodes(owner: u64, nodes: &[u64]) -> Assignment {
+    fn assignment(owner: u64, nodes: &[u64]) -> Assignment {
         let replica = |node: &u64| Replica { node: NodeId(*node), disk: DiskId(100 + node) };
         Assignment {
             epoch: Epoch(7),
@@ -227,13 +241,13 @@ mod tests {
         }
     }
 
-    /// Why shards of nodes 1 to 3 go elsewhere, once `change` has happened to the members 1 to 4.
+    /// Returns the reasons for moving a shard of nodes 1 to 3, after applying `change` to members 1 to 4.
     fn why(
         (before, after): (Assignment, Assignment),
-        absent: &[(u64, Absence)],
+        absent: &[(u64, AbsenceReason)],
         change: impl FnOnce(&mut BTreeMap<NodeId, Member>),
-    ) -> Vec<Reason> {
-        let founder = Founding::example().founder;
+    ) -> Vec<ChangeReason> {
+        let founder = BootstrapConfig::example().founder;
         let member = |node: u64| Member { node: NodeId(node), disk: DiskId(100 + node), ..founder.clone() };
         let mut members: BTreeMap<NodeId, Member> =
             (1..=4).map(|node| (NodeId(node), member(node))).collect();
@@ -241,71 +255,74 @@ mod tests {
         let absent = absent.iter().map(|(node, absence)| (NodeId(*node), *absence)).collect();
         let newcomers = BTreeSet::from([NodeId(4)]);
         let mut exclusions = Exclusions::default();
-        exclusions.begin(9, NodeId(2), "it ends again and again".into(), &members).unwrap();
+        exclusions.start_quarantine(9, NodeId(2), "it ends again and again".into(), &members).unwrap();
         let (exclusions, repair) = (&exclusions, false);
-        let at =
-            Circumstances { members: &members, newcomers: &newcomers, absent: &absent, exclusions, repair };
-        reasons(&before, &after, &at)
+        let context =
+            ProposalContext { members: &members, newcomers: &newcomers, absent: &absent, exclusions, repair };
+        reasons(&before, &after, &context)
     }
 
     #[test]
-    fn who_leaves_is_the_reason_before_everything_else() {
-        let change = || (at_nodes(1, &[1, 2, 3]), at_nodes(2, &[2, 3, 4]));
+    fn departing_node_is_primary_reason() {
+        let change = || (assignment(1, &[1, 2, 3]), assignment(2, &[2, 3, 4]));
         let nothing = |_: &mut BTreeMap<NodeId, Member>| {};
-        assert_eq!(why(change(), &[(1, Absence::Silent)], nothing), [Reason::Silent(NodeId(1))]);
-        assert_eq!(why(change(), &[(1, Absence::Leaving)], nothing), [Reason::Leaving(NodeId(1))]);
-        assert_eq!(why(change(), &[(1, Absence::Full)], nothing), [Reason::Full(NodeId(1))]);
+        assert_eq!(why(change(), &[(1, AbsenceReason::Silent)], nothing), [ChangeReason::Silent(NodeId(1))]);
+        assert_eq!(
+            why(change(), &[(1, AbsenceReason::Leaving)], nothing),
+            [ChangeReason::Leaving(NodeId(1))]
+        );
+        assert_eq!(why(change(), &[(1, AbsenceReason::Full)], nothing), [ChangeReason::Full(NodeId(1))]);
         let gone = |members: &mut BTreeMap<NodeId, Member>| drop(members.remove(&NodeId(1)));
-        assert_eq!(why(change(), &[(1, Absence::Silent)], gone), [Reason::Removed(NodeId(1))]);
+        assert_eq!(why(change(), &[(1, AbsenceReason::Silent)], gone), [ChangeReason::Removed(NodeId(1))]);
         let drained = |members: &mut BTreeMap<NodeId, Member>| {
-            members.get_mut(&NodeId(1)).unwrap().standing = MemberStanding::Draining;
+            members.get_mut(&NodeId(1)).unwrap().standing = MembershipState::Draining;
         };
-        assert_eq!(why(change(), &[], drained), [Reason::Draining(NodeId(1))]);
+        assert_eq!(why(change(), &[], drained), [ChangeReason::Draining(NodeId(1))]);
         let another = |members: &mut BTreeMap<NodeId, Member>| {
             members.get_mut(&NodeId(1)).unwrap().disk = DiskId(900);
         };
-        assert_eq!(why(change(), &[], another), [Reason::NewDisk(NodeId(1))]);
-        // Only the ownership goes: its log stays where it is.
-        let owner = (at_nodes(1, &[1, 2, 3]), at_nodes(2, &[1, 2, 3]));
+        assert_eq!(why(change(), &[], another), [ChangeReason::NewDisk(NodeId(1))]);
+        // Only the ownership moves. The log stays where it is.
+        let owner = (assignment(1, &[1, 2, 3]), assignment(2, &[1, 2, 3]));
         assert_eq!(
-            why(owner, &[(1, Absence::Silent), (3, Absence::Silent)], nothing),
-            [Reason::Silent(NodeId(1))]
+            why(owner, &[(1, AbsenceReason::Silent), (3, AbsenceReason::Silent)], nothing),
+            [ChangeReason::Silent(NodeId(1))]
         );
     }
 
     #[test]
-    fn who_is_in_quarantine_gives_up_what_it_owns() {
-        let change = || (at_nodes(2, &[1, 2, 3]), at_nodes(1, &[1, 2, 3]));
-        assert_eq!(why(change(), &[], |_| {}), [Reason::Quarantined(NodeId(2))]);
-        assert_eq!(why(change(), &[(2, Absence::Silent)], |_| {}), [Reason::Silent(NodeId(2))]);
+    fn quarantine_explains_owner_change() {
+        let change = || (assignment(2, &[1, 2, 3]), assignment(1, &[1, 2, 3]));
+        assert_eq!(why(change(), &[], |_| {}), [ChangeReason::Quarantined(NodeId(2))]);
+        assert_eq!(why(change(), &[(2, AbsenceReason::Silent)], |_| {}), [ChangeReason::Silent(NodeId(2))]);
     }
 
     #[test]
-    fn where_nobody_leaves_it_is_for_who_gains_or_for_balance() {
+    fn other_changes_cite_newcomer_or_balance() {
         let why = |before, after| why((before, after), &[], |_| {});
-        let three = || at_nodes(1, &[1, 2, 3]);
-        assert_eq!(why(three(), at_nodes(4, &[2, 3, 4])), [Reason::Newcomer(NodeId(4))]);
-        assert_eq!(why(three(), at_nodes(2, &[1, 2, 3])), [Reason::Levelled]);
-        assert_eq!(why(at_nodes(1, &[1, 2]), three()), [Reason::TooFew]);
-        assert_eq!(why(three(), at_nodes(1, &[1, 2])), [Reason::TooMany]);
-        assert_eq!(why(three(), three()), [Reason::Anew]);
-        assert_eq!(why(Assignment::default(), three()), [Reason::First]);
+        let three = || assignment(1, &[1, 2, 3]);
+        assert_eq!(why(three(), assignment(4, &[2, 3, 4])), [ChangeReason::Newcomer(NodeId(4))]);
+        assert_eq!(why(three(), assignment(2, &[1, 2, 3])), [ChangeReason::Levelled]);
+        assert_eq!(why(assignment(1, &[1, 2]), three()), [ChangeReason::TooFew]);
+        assert_eq!(why(three(), assignment(1, &[1, 2])), [ChangeReason::TooMany]);
+        assert_eq!(why(three(), three()), [ChangeReason::Anew]);
+        assert_eq!(why(Assignment::default(), three()), [ChangeReason::First]);
     }
 
     #[test]
-    fn the_last_changes_are_kept_and_no_more() {
-        let mut history = History::default();
+    fn retains_only_recent_changes() {
+        let mut history = ShardHistory::default();
         let shard = ShardId(3);
         for index in 0..CHANGES_PER_SHARD_MAX as u64 + 2 {
-            history.proposed(shard, vec![Reason::Levelled]);
-            let (before, after) = (at_nodes(1, &[1, 2]), at_nodes(2, &[2, 3]));
-            history.committed(index, shard, &before, &after);
+            history.record_proposal(shard, vec![ChangeReason::Levelled]);
+            let (before, after) = (assignment(1, &[1, 2]), assignment(2, &[2, 3]));
+            history.record_commit(index, shard, &before, &after);
         }
-        assert_eq!(history.of(shard).count(), CHANGES_PER_SHARD_MAX);
-        let last = history.of(shard).last().unwrap();
+        assert_eq!(history.changes(shard).count(), CHANGES_PER_SHARD_MAX);
+        let last = history.changes(shard).last().unwrap();
         assert_eq!((last.from, last.to), (Some(NodeId(1)), Some(NodeId(2))));
         assert_eq!((last.gained.as_slice(), last.lost.as_slice()), (&[NodeId(3)][..], &[NodeId(1)][..]));
-        assert_eq!(last.reasons, [Reason::Levelled]);
-        assert!(history.pending(shard).is_empty() && history.of(ShardId(0)).next().is_none());
+        assert_eq!(last.reasons, [ChangeReason::Levelled]);
+        assert!(history.pending(shard).is_empty() && history.changes(ShardId(0)).next().is_none());
     }
 }

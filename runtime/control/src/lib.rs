@@ -1,31 +1,31 @@
-//! Owns what the control log says: its entries, and the state that they add up to. Pure: no clock, I/O, random number or
-//! task. It knows nothing of Raft, the network or HTTP.
+//! The entries of the control log, and the state machine that applies them. This crate is pure: it uses no
+//! clock, I/O, randomness or tasks, and knows nothing about Raft, the network or HTTP.
 //!
 //! In reading order:
 //!
-//! - [`operations`]: what the log can be told to do, a file for each with its checks, its effect, its event and what the
-//!   audit says of it. [`ControlCommand`] has all of them, in their order on the wire.
-//! - [`ControlState`]: what it adds up to, and how an entry is applied.
-//! - [`level`]: since when nodes can read what; [`later`] is what levels have added to the state.
-//! - The parts of the state: members ([`member`]), workloads ([`versions`]), [`exclusions`], [`certificates`],
-//!   [`admin_operations`], [`restores`], [`settings`], [`access`] to the API.
-//! - What people are told: [`events`], the [`audit`], the [`history`] of shards.
+//! - [`operations`]: one file per operation, with its validation, effect, event and audit summary.
+//!   [`ControlCommand`] lists them all in wire order.
+//! - [`ControlState`]: the replicated state, and the code that applies an entry.
+//! - [`level`]: format levels, which determine the formats that nodes can read. [`Later`] and its successors
+//!   hold the state that each level added.
+//! - The parts of the state: members ([`member`]), workloads ([`versions`]), [`exclusions`],
+//!   [`certificates`], [`admin_operations`], [`restores`], [`settings`], and API [`access`].
+//! - Records for operators: [`events`], the [`audit`] log, and the [`history`] of each shard.
 
 pub mod access;
 pub mod admin_operations;
 mod apply;
 pub mod audit;
 mod author;
+mod bootstrap;
 pub mod certificates;
 mod command;
 mod erasures;
 pub mod events;
 pub mod exclusions;
-mod founding;
 pub mod history;
-mod kept;
-pub mod later;
 pub mod level;
+pub mod level_fields;
 pub mod member;
 mod members;
 mod operation;
@@ -33,6 +33,7 @@ pub mod operations;
 mod outcome;
 pub mod restores;
 mod rotation;
+mod saved_workloads;
 pub mod secrets;
 pub mod settings;
 mod state;
@@ -44,21 +45,21 @@ mod workloads;
 pub use access::{AccessError, AccessToken, AccessTokens, TokenRole};
 pub use audit::{AuditEntry, AuditLog};
 pub use author::Author;
-pub use certificates::{Authority, CertificateChange, Certificates, Rotation, RotationPhase};
-pub use command::{Audited, ControlCommand, MoveKeys};
-pub use erasures::{Erasures, name_in};
-pub use events::{Event, EventRing, EventsAfter, Moved, ShardRange};
-pub use exclusions::{Exclusions, Labels, LabelsRefused, Quarantine, QuarantineRefused, RequiredLabel};
-pub use founding::{Founding, JoinPolicy};
-pub use history::{Absence, EpochChange, History, Reason};
-pub use later::{Later, Level3, Level4, Level5, Level6, Level7, Level8};
-pub use level::Level;
-pub use member::{Addresses, Joined, JoinedBy, Joining, Member, MemberStanding};
-pub use outcome::{ControlReply, Outcome, Refused};
-pub use restores::{Restore, RestoreChange, RestoreRefused, Restores};
-pub use secrets::{Sealed, Secret, Secrets, WorkloadSecrets};
-pub use settings::{BadSetting, Setting, Settings, Unit};
+pub use bootstrap::{BootstrapConfig, JoinPolicy};
+pub use certificates::{CertificateAuthority, CertificateChange, Certificates, Rotation, RotationPhase};
+pub use command::{AuditedCommand, ControlCommand, MoveKeys};
+pub use erasures::{Erasures, namespace_workload};
+pub use events::{Event, EventPage, EventRing, ShardMove, ShardRange};
+pub use exclusions::{Exclusions, Labels, LabelsError, QuarantineError, QuarantineRecord, RequiredLabel};
+pub use history::{AbsenceReason, ChangeReason, EpochChange, ShardHistory};
+pub use level::FormatLevel;
+pub use level_fields::{Later, Level3, Level4, Level5, Level6, Level7, Level8};
+pub use member::{Addresses, JoinCredentials, JoinMember, JoinRecords, Member, MembershipState};
+pub use outcome::{ControlOutcome, ControlRejection, ControlReply};
+pub use restores::{Restore, RestoreChange, RestoreError, Restores};
+pub use secrets::{SealedValue, Secret, Secrets, WorkloadSecrets};
+pub use settings::{Setting, SettingError, SettingUnit, Settings};
 pub use state::{ChangedShards, ControlState};
-pub use token_limits::{TokenLimits, Workloads, WorkloadsError};
-pub use versions::{Canary, VersionChange, VersionRefused, Workload, WorkloadVersion, can_be_canary};
+pub use token_limits::{ParsePatternError, TokenLimits, WorkloadPattern};
+pub use versions::{Canary, VersionChange, VersionError, Workload, WorkloadVersion, check_canary};
 pub use weigher::WeigherState;

@@ -6,29 +6,29 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{DiskId, NodeId};
 
-use crate::level::Level;
+use crate::level::FormatLevel;
 
-/// Where a member stands, by the will of its operators; whether it is alive is not written down, leases tell.
+/// A member's status, as set by operators. It does not record liveness, which leases track.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberStanding {
-    /// It has joined, but waits for an operator to add it.
+pub enum MembershipState {
+    /// The node has joined, and is waiting for an operator to add it.
     Pending,
-    /// It may own shards and keep replicas.
+    /// The node may own shards and hold replicas.
     Active,
-    /// It is to give up all shards and replicas, so that it can be removed.
+    /// The node is giving up all shards and replicas, so that it can be removed.
     Draining,
 }
 
-impl MemberStanding {
-    /// The level of formats that it needs.
-    pub(crate) fn level(self) -> Level {
+impl MembershipState {
+    /// Returns the format level that this status requires.
+    pub(crate) fn level(self) -> FormatLevel {
         match self {
-            MemberStanding::Pending | MemberStanding::Active | MemberStanding::Draining => Level(1),
+            MembershipState::Pending | MembershipState::Active | MembershipState::Draining => FormatLevel(1),
         }
     }
 }
 
-/// Where the services of a node listen, as the others reach them (host:port).
+/// The addresses (host:port) at which others reach a node's services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Addresses {
     /// HTTP, for clients.
@@ -39,42 +39,38 @@ pub struct Addresses {
     pub gossip: String,
 }
 
-/// A member of the cluster, as it said of itself when it joined or last started.
+/// A cluster member, as it described itself when it joined or last started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its identity.
     pub node: NodeId,
-    /// The disk that its replicas are on.
+    /// The disk that holds the node's replicas.
     pub disk: DiskId,
-    /// Where it listens.
     pub addresses: Addresses,
-    /// The failure domain that it is in; replicas spread over zones where there are several.
+    /// The failure domain. Replicas are spread across zones if there is more than one.
     pub zone: String,
-    /// How much it can bear, relative to the others.
+    /// The load that the node can handle, relative to the other nodes.
     pub capacity: u32,
     /// Free-form labels.
     pub labels: BTreeMap<String, String>,
-    /// What operators want of it.
-    pub standing: MemberStanding,
+    /// The status set by operators.
+    pub standing: MembershipState,
 }
 
-/// A node that joins, and what proves that it is the same one where it asks again.
+/// A joining node, with the credentials that identify it if it retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Joining {
-    /// The new member.
+pub struct JoinMember {
     pub member: Member,
-    /// What it came with.
-    pub by: JoinedBy,
+    pub by: JoinCredentials,
 }
 
-/// By what a node has joined.
+/// The credentials that a node joined with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinedBy {
-    /// Digest of its token's secret.
+pub struct JoinCredentials {
+    /// The digest of the join token's secret.
     pub token: Digest,
-    /// Digest of its public key.
+    /// The digest of the node's public key.
     pub key: Digest,
 }
 
-/// By what the members have joined that could have to ask again, because the answer to their first request was lost.
-pub type Joined = BTreeMap<NodeId, JoinedBy>;
+/// The join credentials of members that may have to retry because the reply to their first request was lost.
+pub type JoinRecords = BTreeMap<NodeId, JoinCredentials>;

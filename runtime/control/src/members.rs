@@ -1,117 +1,131 @@
-//! How members come, stand and go. What would leave the cluster without a member that goes on is refused where the entry is applied, since two
-//! that are written at one moment have both passed every look before. Below level 4 nothing of that has an effect.
+//! Membership changes. A change that would leave the cluster without an active member is rejected when its
+//! entry is applied, because two concurrent changes can both pass every earlier check. These checks do not
+//! apply below level 4.
 
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId};
 
-use crate::level::{self, Level};
-use crate::member::{JoinedBy, Member, MemberStanding};
-use crate::outcome::Refused;
+use crate::level::{self, FormatLevel};
+use crate::member::{JoinCredentials, Member, MembershipState};
+use crate::outcome::ControlRejection;
 use crate::state::ControlState;
 
-/// From this level on what people do to members is checked where its entry is applied.
-pub(crate) const MEMBERS_CHECKED: Level = Level(4);
-/// From this level on a member that is drained stays so, whatever was planned before.
-const STAYS_DRAINED: Level = Level(9);
+/// From this level, operators' membership changes are checked when their entry is applied.
+pub(crate) const MEMBER_CHECKS_SINCE: FormatLevel = FormatLevel(4);
+/// From this level, a drained member stays empty, regardless of earlier plans.
+const STAYS_DRAINED_SINCE: FormatLevel = FormatLevel(9);
 
 impl ControlState {
-    pub(crate) fn member_mut(&mut self, node: NodeId) -> Result<&mut Member, Refused> {
-        self.members.get_mut(&node).ok_or(Refused::UnknownNode { node })
+    pub(crate) fn member_mut(&mut self, node: NodeId) -> Result<&mut Member, ControlRejection> {
+        self.members.get_mut(&node).ok_or(ControlRejection::UnknownNode { node })
     }
 
-    /// Whether this node has joined with this key already, and asks again with the token of then or another good one.
-    pub fn has_joined(&self, node: NodeId, by: &JoinedBy) -> bool {
+    /// Returns whether this node has already joined with this key, and is retrying with its original token or
+    /// another valid one.
+    pub fn has_joined(&self, node: NodeId, by: &JoinCredentials) -> bool {
         let known = self.level_4.joined.get(&node).filter(|known| known.key == by.key);
         known.is_some_and(|known| known.token == by.token || self.tokens.contains_key(&by.token))
     }
 
-    /// Whether a token would let the node in: it is no member, or has joined with a token and asks again.
+    /// Returns whether a token could admit the node. That is the case if it is not a member, or if it joined
+    /// with a token and is retrying.
     pub fn may_join(&self, node: NodeId) -> bool {
         !self.members.contains_key(&node) || self.level_4.joined.contains_key(&node)
     }
 
-    pub(crate) fn add_member(&mut self, member: Member, token: Digest) -> Result<(), Refused> {
+    pub(crate) fn add_member(&mut self, member: Member, token: Digest) -> Result<(), ControlRejection> {
         let node = member.node;
-        self.reads(&member)?;
+        self.check_format_support(&member)?;
         if self.members.contains_key(&node) || self.removed.contains(&node) {
-            return Err(Refused::DuplicateNode { node });
+            return Err(ControlRejection::DuplicateNode { node });
         }
-        self.check_no_switch()?;
+        self.check_not_switching_certificates()?;
         if self.tokens.remove(&token).is_none() {
-            return Err(Refused::UnknownToken);
+            return Err(ControlRejection::UnknownToken);
         }
         self.members.insert(node, member);
         Ok(())
     }
 
-    pub(crate) fn update_member(&mut self, member: Member) -> Result<(), Refused> {
-        self.reads(&member)?;
+    pub(crate) fn update_member(&mut self, member: Member) -> Result<(), ControlRejection> {
+        self.check_format_support(&member)?;
         let known = self.member_mut(member.node)?;
         let standing = known.standing;
         *known = Member { standing, ..member };
         Ok(())
     }
 
-    /// Checks that without this node there is still a member that an operator has not told to go.
-    pub(crate) fn check_others_go_on(&self, node: NodeId) -> Result<(), Refused> {
-        let goes_on = |member: &Member| member.node != node && member.standing == MemberStanding::Active;
-        if self.members.values().any(goes_on) { Ok(()) } else { Err(Refused::NobodyElse { node }) }
+    /// Checks that the cluster has an active member other than `node`.
+    pub(crate) fn check_other_active_member(&self, node: NodeId) -> Result<(), ControlRejection> {
+        let is_other_active =
+            |member: &Member| member.node != node && member.standing == MembershipState::Active;
+        if self.members.values().any(is_other_active) {
+            Ok(())
+        } else {
+            Err(ControlRejection::NobodyElse { node })
+        }
     }
 
-    /// Checks that the build of a node reads what the cluster writes.
-    pub fn reads(&self, member: &Member) -> Result<(), Refused> {
-        let (reads, active) = (level::of_labels(&member.labels), self.level());
+    /// Checks that a node's build can read the formats that the cluster writes.
+    pub fn check_format_support(&self, member: &Member) -> Result<(), ControlRejection> {
+        let (reads, active) = (level::from_labels(&member.labels), self.level());
         if reads < active {
-            return Err(Refused::OldBuild { node: member.node, reads, active });
+            return Err(ControlRejection::OldBuild { node: member.node, reads, active });
         }
         Ok(())
     }
 
-    /// How many shards count the node among their committed replicas.
-    pub fn shards_kept_by(&self, node: NodeId) -> u32 {
+    /// Returns the number of shards that have a committed replica on the node.
+    pub fn committed_replica_count(&self, node: NodeId) -> u32 {
         let map = self.shards.committed();
         (0..map.shard_count()).filter(|&s| map.replicas(ShardId(s)).any(|r| r.node == node)).count() as u32
     }
 
-    /// How many shards count the node among their committed replicas, or will once what is proposed is committed.
-    pub fn shards_kept_or_coming(&self, node: NodeId) -> u32 {
+    /// Returns the number of shards that have a committed or proposed replica on the node.
+    pub fn committed_or_pending_replica_count(&self, node: NodeId) -> u32 {
         let is_on = |replica: &Replica| replica.node == node;
-        let kept = |shard: &ShardId| self.shards.committed().replicas(*shard).any(|replica| is_on(&replica));
-        let coming = self.shards.pendings().filter(|(_, pending)| pending.replicas.iter().any(is_on));
-        self.shards_kept_by(node) + coming.filter(|(shard, _)| !kept(shard)).count() as u32
+        let is_committed =
+            |shard: &ShardId| self.shards.committed().replicas(*shard).any(|replica| is_on(&replica));
+        let incoming =
+            self.shards.pending_proposals().filter(|(_, pending)| pending.replicas.iter().any(is_on));
+        self.committed_replica_count(node) + incoming.filter(|(shard, _)| !is_committed(shard)).count() as u32
     }
 
-    /// How many shards would lose all that other members hold of them, if the node went while they are moved to it alone.
-    pub(crate) fn shards_lost_on_the_way_to(&self, node: NodeId) -> u32 {
+    /// Returns the number of shards that are being moved to this node alone, and that would lose the replicas
+    /// on other members if the node were removed.
+    pub(crate) fn shards_moving_only_to(&self, node: NodeId) -> u32 {
         let stays = |replica: Replica| replica.node != node && self.members.contains_key(&replica.node);
-        let lost = self.shards.pendings().filter(|(shard, pending)| {
+        let lost = self.shards.pending_proposals().filter(|(shard, pending)| {
             let held = self.shards.committed().replicas(*shard).any(stays);
             held && !pending.replicas.iter().copied().any(stays)
         });
         lost.count() as u32
     }
 
-    /// Takes out the changes that give a shard to a member which is drained. A copy may have been on its way there
-    /// when the drain began, and people have been told since that the node can be stopped.
-    pub(crate) fn spare_the_drained(&self, changes: &mut Vec<Change>) {
-        let draining = self.members.values().filter(|member| member.standing == MemberStanding::Draining);
+    /// Removes the changes that assign a shard to a drained member. A copy to that member may have been in
+    /// flight when the drain started, and operators have since been told that the node can be stopped.
+    pub(crate) fn drop_changes_to_drained(&self, changes: &mut Vec<Change>) {
+        let draining = self.members.values().filter(|member| member.standing == MembershipState::Draining);
         for member in draining {
-            if self.level() >= STAYS_DRAINED && self.shards_kept_or_coming(member.node) == 0 {
+            if self.level() >= STAYS_DRAINED_SINCE
+                && self.committed_or_pending_replica_count(member.node) == 0
+            {
                 changes.retain(|change| change.replicas.iter().all(|replica| replica.node != member.node));
             }
         }
     }
 
-    /// Whether a proposal gives a shard to members alone; who keeps a replica that it has may have been removed since.
-    pub(crate) fn may_hold(&self, change: &Change) -> bool {
+    /// Returns whether a change assigns the shard only to members. A node that keeps an existing replica may
+    /// have been removed in the meantime.
+    pub(crate) fn assigns_only_members(&self, change: &Change) -> bool {
         let is_member = |node: NodeId| self.members.contains_key(&node);
         let map = self.shards.committed();
         let has = |replica: &Replica| {
             change.shard.0 < map.shard_count() && map.replicas(change.shard).any(|held| held == *replica)
         };
         let known = |replica: &Replica| is_member(replica.node) || has(replica);
-        self.level() < MEMBERS_CHECKED || (is_member(change.owner) && change.replicas.iter().all(known))
+        self.level() < MEMBER_CHECKS_SINCE || (is_member(change.owner) && change.replicas.iter().all(known))
     }
 }
 
@@ -125,22 +139,22 @@ mod tests {
     use super::*;
     use crate::command::ControlCommand;
     use crate::level::LEVEL;
-    use crate::member::Joining;
+    use crate::member::JoinMember;
     use crate::operations::*;
-    use crate::outcome::Outcome;
+    use crate::outcome::ControlOutcome;
 
-    /// A cluster with these members, the first of which has made it, and the index of its last entry.
-    struct Log {
+    /// The control state of a cluster bootstrapped by node 1, and the index of its last entry.
+    struct MembershipLog {
         state: Option<ControlState>,
         index: u64,
     }
 
-    impl Log {
-        fn of(level: Level, nodes: &[u64]) -> Log {
-            let mut log = Log { state: None, index: 0 };
-            let founding = Founding { founder: member(1), ..Founding::example() };
+    impl MembershipLog {
+        fn new(level: FormatLevel, nodes: &[u64]) -> MembershipLog {
+            let mut log = MembershipLog { state: None, index: 0 };
+            let founding = BootstrapConfig { founder: member(1), ..BootstrapConfig::example() };
             log.write(ControlCommand::Found(Box::new(founding))).unwrap();
-            if level > Level(1) {
+            if level > FormatLevel(1) {
                 log.write(ControlCommand::RaiseLevel(RaiseLevel { level, proven: vec![NodeId(1)] })).unwrap();
             }
             for node in nodes.iter().filter(|node| **node != 1) {
@@ -150,7 +164,7 @@ mod tests {
             log
         }
 
-        fn write(&mut self, command: ControlCommand) -> Result<Outcome, Refused> {
+        fn write(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRejection> {
             self.index += 1;
             ControlState::apply(&mut self.state, self.index, Term(1), command).0
         }
@@ -161,15 +175,19 @@ mod tests {
             token
         }
 
-        fn stand(&mut self, node: u64, standing: MemberStanding) -> Result<Outcome, Refused> {
-            self.write(ControlCommand::SetStanding(SetStanding { node: NodeId(node), standing }))
+        fn set_status(
+            &mut self,
+            node: u64,
+            standing: MembershipState,
+        ) -> Result<ControlOutcome, ControlRejection> {
+            self.write(ControlCommand::SetStanding(SetMemberStatus { node: NodeId(node), standing }))
         }
 
-        fn remove(&mut self, node: u64, force: bool) -> Result<Outcome, Refused> {
+        fn remove(&mut self, node: u64, force: bool) -> Result<ControlOutcome, ControlRejection> {
             self.write(ControlCommand::RemoveMember(RemoveMember { node: NodeId(node), force }))
         }
 
-        /// Proposes that the first shard be on these nodes, the first of which owns it.
+        /// Proposes that shard 0 be replicated on `nodes`, with the first of them as its owner.
         fn propose(&mut self, nodes: &[u64]) -> Epoch {
             let state = self.state.as_ref().unwrap();
             let change = Change {
@@ -197,58 +215,62 @@ mod tests {
     }
 
     fn member(node: u64) -> Member {
-        let labels = level::labelled(BTreeMap::new(), LEVEL);
-        Member { node: NodeId(node), disk: DiskId(node), labels, ..Founding::example().founder }
+        let labels = level::with_label(BTreeMap::new(), LEVEL);
+        Member { node: NodeId(node), disk: DiskId(node), labels, ..BootstrapConfig::example().founder }
     }
 
-    use MemberStanding::{Active, Draining, Pending};
+    use MembershipState::{Active, Draining, Pending};
 
     #[test]
-    fn of_two_removals_or_drains_at_one_moment_one_leaves_somebody() {
-        let mut log = Log::of(Level(4), &[1, 2]);
-        log.stand(1, Draining).unwrap();
-        assert_eq!(log.stand(2, Draining), Err(Refused::NobodyElse { node: NodeId(2) }));
-        assert_eq!(log.remove(2, true), Err(Refused::NobodyElse { node: NodeId(2) }), "the other drains");
+    fn concurrent_removals_leave_one_member() {
+        let mut log = MembershipLog::new(FormatLevel(4), &[1, 2]);
+        log.set_status(1, Draining).unwrap();
+        assert_eq!(log.set_status(2, Draining), Err(ControlRejection::NobodyElse { node: NodeId(2) }));
+        assert_eq!(
+            log.remove(2, true),
+            Err(ControlRejection::NobodyElse { node: NodeId(2) }),
+            "the other drains"
+        );
         log.remove(1, false).unwrap();
-        assert_eq!(log.remove(2, true), Err(Refused::NobodyElse { node: NodeId(2) }));
-        let mut older = Log::of(Level(3), &[1, 2]);
+        assert_eq!(log.remove(2, true), Err(ControlRejection::NobodyElse { node: NodeId(2) }));
+        let mut older = MembershipLog::new(FormatLevel(3), &[1, 2]);
         older.remove(1, false).unwrap();
         older.remove(2, false).unwrap();
     }
 
     #[test]
-    fn a_member_that_is_drained_gets_no_shard_that_was_planned_for_it_before() {
-        for (level, stays_empty) in [(Level(9), true), (Level(8), false)] {
-            let mut log = Log::of(level, &[1, 2]);
-            log.stand(2, Draining).unwrap();
+    fn drained_member_ignores_earlier_plan() {
+        for (level, stays_empty) in [(FormatLevel(9), true), (FormatLevel(8), false)] {
+            let mut log = MembershipLog::new(level, &[1, 2]);
+            log.set_status(2, Draining).unwrap();
             log.propose(&[1, 2]);
             assert_eq!(log.remove(2, false).is_ok(), stays_empty);
         }
     }
 
     #[test]
-    fn a_drain_lets_nobody_in() {
-        let mut log = Log::of(Level(4), &[1, 2]);
-        log.stand(2, Pending).unwrap();
-        assert_eq!(log.stand(2, Draining), Err(Refused::NotAdded { node: NodeId(2) }));
-        log.stand(2, Active).unwrap();
-        log.stand(2, Draining).unwrap();
-        let mut older = Log::of(Level(3), &[1, 2]);
-        older.stand(2, Pending).unwrap();
-        older.stand(2, Draining).unwrap();
+    fn pending_member_cannot_be_drained() {
+        let mut log = MembershipLog::new(FormatLevel(4), &[1, 2]);
+        log.set_status(2, Pending).unwrap();
+        assert_eq!(log.set_status(2, Draining), Err(ControlRejection::NotAdded { node: NodeId(2) }));
+        log.set_status(2, Active).unwrap();
+        log.set_status(2, Draining).unwrap();
+        let mut older = MembershipLog::new(FormatLevel(3), &[1, 2]);
+        older.set_status(2, Pending).unwrap();
+        older.set_status(2, Draining).unwrap();
     }
 
     #[test]
-    fn a_node_to_which_shards_are_on_their_way_is_not_removed() {
-        let mut log = Log::of(Level(4), &[1, 2, 3]);
+    fn incoming_shards_block_removal() {
+        let mut log = MembershipLog::new(FormatLevel(4), &[1, 2, 3]);
         let epoch = log.propose(&[1]);
         log.commit(epoch);
         let epoch = log.propose(&[2]);
-        assert_eq!(log.remove(2, false), Err(Refused::HoldsData { node: NodeId(2), shards: 1 }));
-        assert_eq!(log.remove(2, true), Err(Refused::ShardsComing { node: NodeId(2), shards: 1 }));
+        assert_eq!(log.remove(2, false), Err(ControlRejection::HoldsData { node: NodeId(2), shards: 1 }));
+        assert_eq!(log.remove(2, true), Err(ControlRejection::ShardsComing { node: NodeId(2), shards: 1 }));
         log.commit(epoch);
         log.remove(2, true).unwrap();
-        // Nothing is lost where another has a copy, too.
+        // Nothing is lost if another node also has a replica.
         let epoch = log.propose(&[1]);
         log.commit(epoch);
         log.propose(&[1, 3]);
@@ -256,8 +278,8 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_is_not_proposed_to_a_node_that_was_removed() {
-        let mut log = Log::of(Level(4), &[1, 2, 3]);
+    fn removed_node_gets_no_shards() {
+        let mut log = MembershipLog::new(FormatLevel(4), &[1, 2, 3]);
         let epoch = log.propose(&[1, 3]);
         log.commit(epoch);
         log.remove(3, true).unwrap();
@@ -265,24 +287,27 @@ mod tests {
         let epoch = log.propose(&[2]);
         log.commit(epoch);
         assert_eq!(log.owner(), Some(NodeId(1)));
-        // Who has a replica keeps it until another takes its place.
+        // A removed node keeps its replica until another node replaces it.
         let epoch = log.propose(&[1, 3]);
         log.commit(epoch);
         assert_eq!(log.state.as_ref().unwrap().shards.committed().epoch(ShardId(0)), epoch);
     }
 
     #[test]
-    fn a_node_is_let_in_again_by_its_key_and_nobody_else_is() {
-        let mut log = Log::of(Level(4), &[1]);
+    fn join_retry_requires_same_key() {
+        let mut log = MembershipLog::new(FormatLevel(4), &[1]);
         let (token, key) = (log.token(7), Digest([1; 32]));
         let join = |token, key| {
-            ControlCommand::Join(Box::new(Joining { member: member(2), by: JoinedBy { token, key } }))
+            ControlCommand::Join(Box::new(JoinMember {
+                member: member(2),
+                by: JoinCredentials { token, key },
+            }))
         };
         log.write(join(token, key)).unwrap();
         log.write(join(token, key)).unwrap();
-        let duplicate = Err(Refused::DuplicateNode { node: NodeId(2) });
-        let (next, stranger) = (log.token(8), Digest([2; 32]));
-        assert_eq!(log.write(join(next, stranger)), duplicate);
+        let duplicate = Err(ControlRejection::DuplicateNode { node: NodeId(2) });
+        let (next, other_key) = (log.token(8), Digest([2; 32]));
+        assert_eq!(log.write(join(next, other_key)), duplicate);
         assert_eq!(log.write(join(Digest([9; 32]), key)), duplicate, "a token that was never made");
         log.write(join(next, key)).unwrap();
         let state = log.state.as_ref().unwrap();

@@ -1,25 +1,25 @@
-//! What every operation has to say for itself. Each is a file of [`operations`](crate::operations).
+//! The trait that every operation implements. Each operation has its own file in
+//! [`operations`](crate::operations).
 
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::Term;
 
 use crate::admin_operations::Invocation;
-use crate::level::Level;
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::{ChangedShards, ControlState};
 
-/// What an operation does, for people, and the component or backup that it is about.
-pub(crate) type About = (String, Option<Digest>);
+/// A human-readable description of an operation, and the component or backup that it refers to.
+pub(crate) type AuditSummary = (String, Option<Digest>);
 
-/// The entry of the control log that is being applied.
-pub(crate) struct Entry {
-    /// Its place in the log.
+/// The context of the control log entry that is being applied.
+pub(crate) struct ApplyContext {
     pub(crate) index: u64,
-    /// The term in which it was written.
+    /// The term in which the entry was written.
     pub(crate) term: Term,
-    /// The shards whose assignment it changes.
+    /// The shards whose assignment the entry changes.
     pub(crate) changed: ChangedShards,
-    /// The entry that has made a name movable whose keys this one moves.
+    /// If the entry moves a workload's keys: the index of the entry that marked the workload as movable.
     pub(crate) movable_since: Option<u64>,
     /// If the entry starts an admin operation: the last index that its client had seen.
     pub(crate) since: Option<u64>,
@@ -27,29 +27,37 @@ pub(crate) struct Entry {
     pub(crate) invocation: Invocation,
 }
 
-/// Something that the control log can be told to do.
+/// An operation that the control log can apply.
 pub(crate) trait Operation {
-    /// The level of formats that it needs: every node must be able to read it before it is written.
-    fn level(&self) -> Level;
+    /// Returns the format level that the operation requires. Every node must support that level before the
+    /// operation is written.
+    fn level(&self) -> FormatLevel;
 
-    /// Checks it against the state, carries it out and tells its event; or changes nothing and says why.
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused>;
+    /// Validates the operation, applies it and records its event. On rejection, changes nothing and returns
+    /// the reason.
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection>;
 
-    /// The workload whose versions or state it changes. It is rejected while an admin operation locks that.
+    /// Returns the workload whose versions or state the operation changes. The operation is rejected while an
+    /// admin operation locks that workload.
     fn workload(&self) -> Option<&str> {
         None
     }
 
-    /// Whether it changes who may do what: no node may go by what was before once this is in effect.
+    /// Returns whether the operation changes permissions. Once it has taken effect, no node may use the old
+    /// permissions.
     fn changes_access(&self) -> bool {
         false
     }
 
-    /// What the audit says of it. None for what the leader does unasked as a part of its work.
-    fn about(&self) -> Option<About>;
+    /// Returns the description for the audit log, or `None` for routine work that the leader does on its own.
+    fn audit_summary(&self) -> Option<AuditSummary>;
 }
 
-/// What the audit says of an operation that is about no component.
-pub(crate) fn said(what: impl Into<String>) -> Option<About> {
+/// Returns the audit summary of an operation that refers to no component.
+pub(crate) fn plain_summary(what: impl Into<String>) -> Option<AuditSummary> {
     Some((what.into(), None))
 }

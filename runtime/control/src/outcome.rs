@@ -1,220 +1,179 @@
-//! What becomes of an entry of the control log.
+//! The outcome of applying a control log entry.
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::access::AccessError;
 use crate::admin_operations::OperationError;
-use crate::exclusions::{LabelsRefused, QuarantineRefused};
-use crate::level::Level;
-use crate::restores::RestoreRefused;
+use crate::exclusions::{LabelsError, QuarantineError};
+use crate::level::FormatLevel;
+use crate::restores::RestoreError;
 
-/// Why an entry had no effect.
+/// The reason why an entry had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refused {
-    /// There is a cluster already.
+pub enum ControlRejection {
     #[error("the cluster already exists")]
     AlreadyFounded,
-    /// There is no cluster yet.
     #[error("the cluster has not been bootstrapped yet")]
     NotFounded,
-    /// The token is unknown: never made, used up, or expired.
+    /// The join token was never created, has been used, or has expired.
     #[error(
         "the join token is unknown, already used or expired: create a new one with `shardloom token create`"
     )]
     UnknownToken,
-    /// The node is a member already.
     #[error("a node with id {node} is already a member: give the new node its own data directory")]
-    DuplicateNode {
-        /// Its identity.
-        node: NodeId,
-    },
-    /// There is no such member.
+    DuplicateNode { node: NodeId },
     #[error("no node {node} in this cluster: list nodes with `shardloom nodes`")]
-    UnknownNode {
-        /// The identity asked for.
-        node: NodeId,
-    },
+    UnknownNode { node: NodeId },
     /// Removing the node would orphan data.
     #[error(
         "node {node} still holds {shards} shards: drain it first (`shardloom node drain {node}`). Use \
          --force only if its disk is permanently lost, because data with no other replica will be lost"
     )]
     HoldsData {
-        /// Its identity.
         node: NodeId,
-        /// How many shards count it among their replicas.
+        /// The number of shards that have a replica on the node.
         shards: u32,
     },
-    /// There is no such workload.
     #[error("no workload {name:?}: list workloads with `shardloom workloads`")]
-    UnknownWorkload {
-        /// The name asked for.
-        name: String,
-    },
-    /// Somebody else has changed what runs of the same workload in between.
+    UnknownWorkload { name: String },
+    /// The workload's running versions were changed concurrently.
     #[error("workload {name:?} was changed concurrently and is now at version {version}: try again")]
     DeployConflict {
-        /// Its name.
         name: String,
-        /// Its version now.
+        /// The workload's current version.
         version: u64,
     },
-    /// The weigher has been replaced meanwhile.
+    /// The weigher was replaced in the meantime.
     #[error("the weigher was replaced concurrently")]
     WeigherReplaced,
-    /// The entry cannot be read.
+    /// The entry cannot be decoded or is invalid.
     #[error("malformed Raft log entry: {reason}")]
-    Malformed {
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// A setting cannot have that value.
+    Malformed { reason: String },
+    /// The value is invalid for the setting.
     #[error("{reason}")]
     BadSetting {
-        /// Which, and what it can have.
+        /// Names the setting and its valid values.
         reason: String,
     },
-    /// A token of the API cannot be made or revoked.
+    /// An API token cannot be created or revoked.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// The versions of a workload cannot change so.
+    /// The requested version change is not allowed.
     #[error("{reason}")]
     Version {
-        /// Why, and what to do.
+        /// The cause, and how to fix it.
         reason: String,
     },
-    /// What a note says was refused.
+    /// A note recorded a rejected action.
     #[error("{reason}")]
-    Noted {
-        /// Why.
-        reason: String,
-    },
-    /// The cluster is not at the level of formats yet that this needs.
+    Noted { reason: String },
+    /// The cluster has not reached the format level that the command requires.
     #[error("this feature requires format {needs}, but the cluster is at {active}: upgrade all nodes first")]
     LevelAhead {
-        /// What it needs.
-        needs: Level,
-        /// Where the cluster is.
-        active: Level,
+        /// The required level.
+        needs: FormatLevel,
+        /// The cluster's level.
+        active: FormatLevel,
     },
-    /// The cluster is at that level of formats, or above it.
+    /// The cluster is already at or above the requested format level.
     #[error("the cluster is already at format {active}")]
     AlreadyAt {
-        /// Where the cluster is.
-        active: Level,
+        /// The cluster's level.
+        active: FormatLevel,
     },
     /// A member has not proven that its build reads the level.
     #[error("node {node} has not confirmed that it supports format {level}")]
-    NotProven {
-        /// The member.
-        node: NodeId,
-        /// The level.
-        level: Level,
-    },
-    /// The build of a node is too old to be a member.
+    NotProven { node: NodeId, level: FormatLevel },
+    /// A node's build is too old for the node to be a member.
     #[error(
         "node {node} supports formats up to {reads}, but the cluster is at {active}: upgrade the node's \
          binary"
     )]
     OldBuild {
-        /// The node.
         node: NodeId,
-        /// What its build reads.
-        reads: Level,
-        /// Where the cluster is.
-        active: Level,
+        /// The newest level that the node's build reads.
+        reads: FormatLevel,
+        /// The cluster's level.
+        active: FormatLevel,
     },
-    /// A rotation of the nodes' certificates, or one that is under way, forbids it.
+    /// A rotation step is invalid, or a certificate rotation in progress blocks the command.
     #[error("{reason}")]
     Rotation {
-        /// Why, and what to do.
+        /// The cause, and how to fix it.
         reason: String,
     },
-    /// A node cannot be brought into quarantine, or out of it.
+    /// A node cannot be quarantined or released.
     #[error(transparent)]
-    Quarantine(#[from] QuarantineRefused),
-    /// A workload may not ask for these labels.
+    Quarantine(#[from] QuarantineError),
+    /// A workload may not require these labels.
     #[error(transparent)]
-    Labels(#[from] LabelsRefused),
-    /// A restore does not go on, or a deploy has to wait for one.
+    Labels(#[from] LabelsError),
+    /// A restore step was rejected, or a deploy must wait for a restore.
     #[error(transparent)]
-    Restore(#[from] RestoreRefused),
-    /// The node waits for an operator to add it, so nothing is on it.
+    Restore(#[from] RestoreError),
+    /// The node is waiting for an operator to add it, so it holds nothing.
     #[error(
         "node {node} is waiting for approval to join, so there is nothing to drain: approve it with \
          `shardloom node add {node}`, or reject it with `shardloom node remove {node}`"
     )]
-    NotAdded {
-        /// The node.
-        node: NodeId,
-    },
-    /// Every other member is drained, or waits.
+    NotAdded { node: NodeId },
+    /// Every other member is draining or pending.
     #[error(
         "node {node} is the last active member: join another node, or activate a pending or draining node \
          with `shardloom node add`, then try again"
     )]
-    NobodyElse {
-        /// The node.
-        node: NodeId,
-    },
-    /// Shards are moved to the node, and nobody else would have them.
+    NobodyElse { node: NodeId },
+    /// Shards are being moved to the node, and no other node would hold them.
     #[error(
         "{shards} shards are being moved to node {node} and would be lost if it were removed: try again in \
          a few seconds"
     )]
     ShardsComing {
-        /// The node.
         node: NodeId,
-        /// How many.
+        /// The number of such shards.
         shards: u32,
     },
-    /// A call has written for a name whose keys were about to be looked for elsewhere.
+    /// A call wrote to a workload whose keys were about to be mapped to other shards.
     #[error(
         "cannot move the keys of {name} to other shards because of a concurrent write: nothing was changed. \
          Try again"
     )]
     KeysStay {
-        /// The name.
+        /// The workload.
         name: String,
     },
-    /// Somebody else has decided about a member meanwhile.
+    /// Another decision about the member was made in the meantime.
     #[error(
         "the status of node {node} was changed concurrently: check it with `shardloom nodes`, and try again \
          if needed"
     )]
-    DecidedSince {
-        /// The node.
-        node: NodeId,
-    },
-    /// Secrets cannot change so.
+    DecidedSince { node: NodeId },
+    /// The requested change of secrets is not allowed.
     #[error("{reason}")]
-    Secrets {
-        /// Why.
-        reason: String,
-    },
+    Secrets { reason: String },
     /// The entry conflicts with an admin operation, or is a stale step of one.
     #[error(transparent)]
     Operation(#[from] OperationError),
 }
 
-/// What the writer of an entry gets back once it is applied.
+/// The reply that the writer of an entry receives once the entry is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlReply {
     /// The entry's index in the control log.
     pub index: u64,
-    /// What became of it; for a deploy and what is like it the version that it is about.
-    pub outcome: Result<Outcome, Refused>,
+    /// The result. For a deploy or another version change, it includes the resulting version.
+    pub outcome: Result<ControlOutcome, ControlRejection>,
 }
 
 /// The effect of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    /// It took effect.
+pub enum ControlOutcome {
+    /// The entry took effect.
     Done,
-    /// The workload has this version now, or, as a canary, on some shards.
+    /// The workload now runs this version, on all shards or as a canary on some.
     Deployed {
-        /// Counts from 1 for each name.
+        /// Starts at 1 for each workload name.
         version: u64,
     },
 }

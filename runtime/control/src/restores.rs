@@ -1,147 +1,120 @@
-//! The restores of a cluster: which one is under way, what it has noted so far, and what it keeps people
-//! from.
+//! The state of restores: the one in progress, the workloads it has recorded so far, and the changes that it
+//! blocks.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 
 /// A step of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreChange {
-    /// Begins, or goes on.
+    /// Starts or resumes a restore.
     Begin {
-        /// The backup: the sha256 of its manifest.
+        /// The SHA-256 of the backup's manifest.
         backup: Digest,
     },
-    /// Says what the backup knows of a name.
-    Name {
-        /// The restore.
-        restore: u64,
-        /// The name.
-        name: String,
-        /// What is known of it.
-        kept: KeptName,
-    },
-    /// All rows are there: what was deployed runs from this entry on.
-    End {
-        /// The restore.
-        restore: u64,
-    },
-    /// It will not be ended.
-    GiveUp {
-        /// The restore.
-        restore: u64,
-    },
-    /// Begins, or goes on, for some names alone. What they keep is deleted; all others go on. Of level 9.
+    /// Records the backup's metadata for one workload.
+    Name { restore: u64, name: String, kept: SavedName },
+    /// Ends the restore after all rows are written. The saved workloads run from this entry on.
+    End { restore: u64 },
+    /// Aborts the restore.
+    GiveUp { restore: u64 },
+    /// Starts or resumes a restore of selected workloads. Their state is deleted, and all other workloads
+    /// keep running. Requires level 9.
     BeginPartial {
-        /// The backup.
         backup: Digest,
-        /// What it knows of them.
-        names: BTreeMap<String, KeptName>,
-        /// Only if this is their last version, and they are undeployed since.
+        /// The backup's metadata for the selected workloads.
+        names: BTreeMap<String, SavedName>,
+        /// If set, the workloads must be undeployed, and this must be their last version.
         undeployed_after: Option<u64>,
     },
 }
 
-/// A restore that is under way.
+/// A restore in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
-    /// The index of the entry that began it.
+    /// The index of the entry that started the restore.
     pub number: u64,
-    /// The backup.
     pub backup: Digest,
-    /// What the backup knows of each name.
-    pub names: BTreeMap<String, KeptName>,
+    /// The backup's metadata for each workload.
+    pub names: BTreeMap<String, SavedName>,
 }
 
-/// The restores of a cluster.
+/// The running and completed restores of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restores {
-    /// The one that is under way.
+    /// The restore in progress.
     pub under_way: Option<Restore>,
-    /// The last one of a whole cluster that has ended, and its backup: who has lost the answer can ask.
+    /// The number and backup of the last completed full restore, so that a client that lost the reply can
+    /// retry.
     pub ended: Option<(u64, Digest)>,
-    /// Those of some names alone. A section of snapshots.
+    /// The restores of selected workloads. Stored in its own snapshot section.
     #[serde(skip)]
     pub partial: PartialRestores,
 }
 
-/// The restores of some names beside others.
+/// The records of restores that covered only selected workloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartialRestores {
-    /// The last one that each name has had, and its backup.
+    /// The number and backup of each workload's last partial restore.
     pub of_names: BTreeMap<String, (u64, Digest)>,
-    /// The last one that has ended; 0 if none has.
+    /// The number of the last completed partial restore, or 0.
     pub ended: u64,
 }
 
-/// Why a restore does not go on, or a deploy has to wait for one.
+/// The reason why a restore step was rejected, or why a deploy must wait for a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum RestoreRefused {
-    /// Its calls may have changed what would come back.
+pub enum RestoreError {
+    /// A workload is deployed, and its calls may have changed the state that would be restored.
     #[error(
         "workload {name} is deployed in this cluster, and a full restore never overwrites data: restore \
          into a new cluster, or restore a single workload with --workload"
     )]
-    Deployed {
-        /// The workload.
-        name: String,
-    },
-    /// One at a time.
+    Deployed { name: String },
+    /// Only one restore can run at a time.
     #[error(
         "another backup is being restored, or its restore was interrupted: run that restore again, or run \
          `shardloom restore --abort`. Aborting deletes the restored data and does not recover the data \
          that it replaced"
     )]
     Another,
-    /// It has ended, or was given up.
+    /// The restore has completed or was aborted.
     #[error("this restore has already completed or was aborted")]
     Over,
-    /// A deploy has to wait.
+    /// A deploy must wait until the restore ends.
     #[error(
         "a backup is being restored into this cluster: deploy after the restore finishes. If it was \
          interrupted, run `shardloom restore` again with the same arguments"
     )]
     UnderWay,
-    /// Its state is not whole yet, and would not be once the restore ends.
+    /// The workload's state is still being restored. Deleting it now would leave it incomplete when the
+    /// restore ends.
     #[error(
         "the state of {name} is being restored: delete it after the restore finishes, or discard all \
          restored data with `shardloom restore --abort`"
     )]
-    Comes {
-        /// The name.
-        name: String,
-    },
-    /// The backup contradicts itself.
+    Comes { name: String },
+    /// The backup is inconsistent.
     #[error("the backup's metadata for {name} is inconsistent")]
-    Malformed {
-        /// The name.
-        name: String,
-    },
-    /// It may have taken calls that the backup lacks.
+    Malformed { name: String },
+    /// The workload may have handled calls that are not in the backup.
     #[error(
         "{name} has been redeployed and may have data that is not in the backup. Nothing was replaced: \
          start again with a different directory"
     )]
-    DeployedSince {
-        /// The name.
-        name: String,
-    },
-    /// What runs would not find the state.
+    DeployedSince { name: String },
+    /// The deployed version would not find the restored state.
     #[error(
         "the shard function, --key-from or --state-scope of {name} differs from the backup. Nothing was \
          changed: restore the workload with its versions, or undeploy it first"
     )]
-    Elsewhere {
-        /// The name.
-        name: String,
-    },
+    Elsewhere { name: String },
 }
 
 impl Restores {
-    /// Whether the one that is under way is of some names alone.
+    /// Returns whether the restore in progress covers only selected workloads.
     pub fn is_partial(&self) -> bool {
         self.under_way.as_ref().is_some_and(|restore| {
             let first = restore.names.keys().next().and_then(|name| self.partial.of_names.get(name));
@@ -149,51 +122,44 @@ impl Restores {
         })
     }
 
-    /// Whether a name has to wait for the end of a restore: it is neither called nor changed, and no message
-    /// goes to it or from it.
+    /// Returns whether a workload must wait for a restore to end. Until then it cannot be called or changed,
+    /// and no messages go to or from it.
     pub fn holds(&self, name: &str) -> bool {
         self.under_way.as_ref().is_some_and(|restore| restore.names.contains_key(name) || !self.is_partial())
     }
 
-    /// Whether what runs under a name may change. From level 10 on, the restore's lock rejects it first.
-    ///
-    /// # Errors
-    /// A restore [holds](Restores::holds) it.
-    pub fn may_deploy(&self, name: &str) -> Result<(), RestoreRefused> {
-        if self.holds(name) { Err(RestoreRefused::UnderWay) } else { Ok(()) }
+    /// Checks that no restore [holds](Restores::holds) the workload, so that its running versions may change.
+    /// From level 10, the restore's lock rejects the change first.
+    pub fn check_deploy(&self, name: &str) -> Result<(), RestoreError> {
+        if self.holds(name) { Err(RestoreError::UnderWay) } else { Ok(()) }
     }
 
-    /// The last restore that the state of a name has come by, and its backup.
-    pub fn last_of(&self, name: &str) -> Option<(u64, Digest)> {
+    /// Returns the number and backup of the last restore of a workload's state.
+    pub fn last_for_workload(&self, name: &str) -> Option<(u64, Digest)> {
         self.ended
             .into_iter()
             .chain(self.partial.of_names.get(name).copied())
             .max_by_key(|(number, _)| *number)
     }
 
-    /// The last restore of either kind that has ended; 0 if none has.
+    /// Returns the number of the last completed restore, full or partial, or 0.
     pub fn last_ended(&self) -> u64 {
         self.ended.map_or(0, |(number, _)| number).max(self.partial.ended)
     }
 
-    /// Whether what the name keeps may be deleted. From level 10 on, the restore's lock rejects it first.
-    ///
-    /// # Errors
-    /// It is being restored.
-    pub fn may_delete(&self, name: &str) -> Result<(), RestoreRefused> {
+    /// Checks that a workload is not being restored, so that its state may be deleted. From level 10, the
+    /// restore's lock rejects the deletion first.
+    pub fn check_delete(&self, name: &str) -> Result<(), RestoreError> {
         match &self.under_way {
             Some(restore) if restore.names.contains_key(name) => {
-                Err(RestoreRefused::Comes { name: name.to_owned() })
+                Err(RestoreError::Comes { name: name.to_owned() })
             }
             _ => Ok(()),
         }
     }
 
-    /// The restore of this number, if that is under way.
-    ///
-    /// # Errors
-    /// It is over.
-    pub fn of(&self, restore: u64) -> Result<&Restore, RestoreRefused> {
-        self.under_way.as_ref().filter(|one| one.number == restore).ok_or(RestoreRefused::Over)
+    /// Returns the restore with this number. Fails if it is not in progress.
+    pub fn running(&self, restore: u64) -> Result<&Restore, RestoreError> {
+        self.under_way.as_ref().filter(|current| current.number == restore).ok_or(RestoreError::Over)
     }
 }

@@ -1,42 +1,39 @@
-//! Where a rotation of the certificates stands, and whom it waits for.
+//! Queries about the progress of a certificate rotation.
 
 use shardloom_sharding::ids::NodeId;
 
 use crate::certificates::{Rotation, RotationPhase};
-use crate::outcome::Refused;
+use crate::outcome::ControlRejection;
 use crate::state::ControlState;
 
 impl ControlState {
-    /// The certificate of the authority in force.
+    /// Returns the certificate of the current CA.
     pub fn ca_certificate(&self) -> &str {
         let in_force = self.later.certificates.in_force.as_ref();
         in_force.map_or(&self.founding.ca_certificate, |authority| &authority.certificate)
     }
 
-    /// The key of the authority in force.
+    /// Returns the key of the current CA.
     pub fn ca_key(&self) -> &str {
         self.later.certificates.in_force.as_ref().map_or(&self.founding.ca_key, |authority| &authority.key)
     }
 
-    /// Members that have yet to confirm the phase of the rotation under way.
-    pub fn certificates_wait_for(&self) -> Vec<NodeId> {
+    /// Returns the members that have not yet confirmed the current phase of the rotation.
+    pub fn rotation_unconfirmed_members(&self) -> Vec<NodeId> {
         let Some(rotation) = &self.later.certificates.rotation else { return Vec::new() };
-        // A node that has joined since the old authority signs no more has nothing of it to give up.
-        let concerned = |node: &NodeId| {
+        // A node that joined after the old CA stopped signing has nothing to retire.
+        let must_confirm = |node: &NodeId| {
             rotation.phase != RotationPhase::Retire || self.later.certificates.shown.contains_key(node)
         };
-        let members = self.members.keys().filter(|node| concerned(node));
+        let members = self.members.keys().filter(|node| must_confirm(node));
         members.filter(|node| !rotation.confirmed.contains_key(node)).copied().collect()
     }
 
-    /// Whether nodes can join, and tokens be made for them.
-    ///
-    /// # Errors
-    ///
-    /// The nodes are switching to new certificates: newcomers could not talk to all of them.
-    pub fn check_no_switch(&self) -> Result<(), Refused> {
+    /// Checks that nodes can join, and that join tokens can be created. Fails while nodes are switching to
+    /// new certificates, because a new node could not talk to all of them.
+    pub fn check_not_switching_certificates(&self) -> Result<(), ControlRejection> {
         match &self.later.certificates.rotation {
-            Some(Rotation { phase: RotationPhase::Switch, .. }) => Err(rotation_says(
+            Some(Rotation { phase: RotationPhase::Switch, .. }) => Err(rotation_rejection(
                 "nodes cannot join while the cluster is switching to new certificates: try again when \
                  `shardloom certificates` shows that all nodes have switched",
             )),
@@ -44,7 +41,7 @@ impl ControlState {
         }
     }
 
-    /// A member is gone.
+    /// Drops the certificate records of a removed member.
     pub(crate) fn forget_certificate(&mut self, node: NodeId) {
         self.later.certificates.shown.remove(&node);
         if let Some(rotation) = &mut self.later.certificates.rotation {
@@ -53,7 +50,7 @@ impl ControlState {
     }
 }
 
-/// Why a step of a rotation is refused.
-pub(crate) fn rotation_says(reason: &str) -> Refused {
-    Refused::Rotation { reason: reason.to_owned() }
+/// Returns a rejection that is caused by a certificate rotation.
+pub(crate) fn rotation_rejection(reason: &str) -> ControlRejection {
+    ControlRejection::Rotation { reason: reason.to_owned() }
 }

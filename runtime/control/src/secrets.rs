@@ -1,4 +1,5 @@
-//! Secrets of workloads. They are sealed, and the keys that open them are in no log, no snapshot and no backup: each node keeps them beside.
+//! Workload secrets. They are encrypted, and their keys are in no log, snapshot or backup. Each node stores
+//! the keys separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,25 +7,26 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::outcome::Refused;
+use crate::outcome::ControlRejection;
 
-/// Secrets of one workload: each is given to all its guests, as a setting is.
+/// Maximum number of secrets per workload. Like configuration values, each is passed to all of the workload's
+/// guests.
 pub const SECRETS_MAX: usize = 100;
-/// Bytes of all secrets of one workload, sealed, with their names: as many as its settings may have, since both are in the control state.
+/// Maximum total size of a workload's encrypted secrets and their names. This matches the limit for its
+/// configuration, because both are in the control state.
 pub const SECRETS_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a secret's name.
 pub const SECRET_NAME_BYTES_MAX: usize = 255;
 
-/// A value that only its key opens.
+/// An encrypted value.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealed {
-    /// Names the key, which has sealed nothing else.
+pub struct SealedValue {
+    /// The id of the encryption key, which is used for no other value.
     pub key: u64,
-    /// What it has made of the value.
+    /// The ciphertext.
     pub bytes: Vec<u8>,
 }
 
-impl fmt::Debug for Sealed {
+impl fmt::Debug for SealedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Sealed({:016x})", self.key)
     }
@@ -33,53 +35,49 @@ impl fmt::Debug for Sealed {
 /// A secret of a workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
-    /// Its value.
-    pub sealed: Sealed,
-    /// Index of the entry that has set it.
+    pub sealed: SealedValue,
+    /// The index of the entry that set the secret.
     pub since: u64,
 }
 
 /// The secrets of one workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkloadSecrets {
-    /// Index of the last entry that has changed them: guests from before it know others.
+    /// The index of the last entry that changed the secrets. Guests started before it have outdated values.
     pub changed: u64,
-    /// Each by its name.
     pub by_name: BTreeMap<String, Secret>,
 }
 
-/// All secrets, by workload. One need not be deployed to have some.
+/// All secrets, by workload. A workload can have secrets without being deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
     of: BTreeMap<String, Arc<WorkloadSecrets>>,
 }
 
 impl Secrets {
-    /// Those of one workload.
-    pub fn of(&self, workload: &str) -> Arc<WorkloadSecrets> {
+    /// Returns the secrets of one workload.
+    pub fn for_workload(&self, workload: &str) -> Arc<WorkloadSecrets> {
         self.of.get(workload).cloned().unwrap_or_default()
     }
 
-    /// All that there are.
+    /// Returns the secrets of all workloads.
     pub fn all(&self) -> impl Iterator<Item = &Secret> {
         self.of.values().flat_map(|secrets| secrets.by_name.values())
     }
 
-    /// Sets some secrets of a workload, and removes others.
-    ///
-    /// # Errors
-    /// One that is to be removed is not there, or there would be too much. Nothing is changed then.
+    /// Sets and removes secrets of a workload. Fails without changing anything if a secret to remove does not
+    /// exist, or if a limit would be exceeded.
     pub(crate) fn change(
         &mut self,
         (workload, index): (&str, u64),
-        set: BTreeMap<String, Sealed>,
+        set: BTreeMap<String, SealedValue>,
         remove: &BTreeSet<String>,
-    ) -> Result<(), Refused> {
-        let refused = |reason: String| Err(Refused::Secrets { reason });
-        let mut by_name = self.of(workload).by_name.clone();
+    ) -> Result<(), ControlRejection> {
+        let reject = |reason: String| Err(ControlRejection::Secrets { reason });
+        let mut by_name = self.for_workload(workload).by_name.clone();
         for name in remove {
             if by_name.remove(name).is_none() {
-                return refused(format!(
+                return reject(format!(
                     "{workload} has no secret {name:?}: list its secrets with `shardloom secrets list \
                      {workload}`"
                 ));
@@ -87,27 +85,27 @@ impl Secrets {
         }
         by_name.extend(set.into_iter().map(|(name, sealed)| (name, Secret { sealed, since: index })));
         if by_name.len() > SECRETS_MAX {
-            return refused(format!(
+            return reject(format!(
                 "{workload} would have {} secrets; the limit is {SECRETS_MAX}",
                 by_name.len()
             ));
         }
         let bytes: usize = by_name.iter().map(|(name, secret)| name.len() + secret.sealed.bytes.len()).sum();
         if bytes > SECRETS_BYTES_MAX {
-            return refused(format!(
+            return reject(format!(
                 "the secrets of {workload} would total {bytes} bytes; the limit is {SECRETS_BYTES_MAX}"
             ));
         }
         if by_name.is_empty() {
-            self.forget(workload);
+            self.remove_workload(workload);
         } else {
             self.of.insert(workload.to_owned(), Arc::new(WorkloadSecrets { changed: index, by_name }));
         }
         Ok(())
     }
 
-    /// Forgets those of a workload whose state is deleted.
-    pub(crate) fn forget(&mut self, workload: &str) {
+    /// Removes the secrets of a workload whose state is deleted.
+    pub(crate) fn remove_workload(&mut self, workload: &str) {
         self.of.remove(workload);
     }
 }
@@ -116,16 +114,16 @@ impl Secrets {
 mod tests {
     use super::*;
 
-    fn sealed(bytes: usize) -> Sealed {
-        Sealed { key: 1, bytes: vec![0; bytes] }
+    fn sealed(bytes: usize) -> SealedValue {
+        SealedValue { key: 1, bytes: vec![0; bytes] }
     }
 
-    fn set(secrets: &mut Secrets, name: &str, bytes: usize) -> Result<(), Refused> {
+    fn set(secrets: &mut Secrets, name: &str, bytes: usize) -> Result<(), ControlRejection> {
         secrets.change(("w", 7), BTreeMap::from([(name.to_owned(), sealed(bytes))]), &BTreeSet::new())
     }
 
     #[test]
-    fn a_change_that_is_refused_changes_nothing() {
+    fn rejected_change_has_no_effect() {
         let mut secrets = Secrets::default();
         set(&mut secrets, "a", 10).unwrap();
         let before = secrets.clone();
@@ -138,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_only_so_many() {
+    fn secret_count_is_limited() {
         let mut secrets = Secrets::default();
         for number in 0..SECRETS_MAX {
             set(&mut secrets, &number.to_string(), 1).unwrap();

@@ -1,112 +1,93 @@
-//! What operators may set for the whole cluster while it runs. The values are in the control log: every node has the same.
+//! Cluster-wide settings that operators can change at runtime. The values are in the control log, so every
+//! node has the same ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::map::REPLICAS_MAX;
-use shardloom_sharding::protocol::leader::{FLAPS_MAX, FlapRule, Levelling};
+use shardloom_sharding::protocol::leader::{FLAPS_MAX, FlapRule, RebalancingMode};
 
-use crate::level::Level;
+use crate::level::FormatLevel;
 
-/// One thing that may be set. Encoded by position: new ones are only ever added at the end.
+/// A cluster setting. Variants are encoded by position, so add new ones only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Setting {
-    /// How many replicas a shard has.
+    /// The number of replicas per shard.
     Replicas,
-    /// How many shards learn at once per node.
+    /// The number of shards that a node copies at a time.
     MovesInFlight,
-    /// Bytes of snapshots that a node sends in a second.
+    /// The rate at which a node sends snapshots, in bytes per second.
     MoveRate,
-    /// How long a silent node stays a replica, in milliseconds.
+    /// The time for which an unreachable node remains a replica, in milliseconds.
     ReplicaGrace,
-    /// Whether the leader moves shards for the sake of balance: 1, or 0 while that is paused.
+    /// Whether the leader rebalances shards: 1, or 0 while rebalancing is paused.
     Levelling,
-    /// How far a node's load may be from its share, in percent of the share.
+    /// The allowed deviation of a node's load from its share, in percent of the share.
     BalanceThreshold,
-    /// How long a shard that was moved for the sake of balance is not moved again for it, in milliseconds.
+    /// The time before a rebalanced shard can be rebalanced again, in milliseconds.
     CoolDown,
-    /// How many outages a node may have within the window before it is quarantined.
+    /// The number of outages that a node may have within the window before it is quarantined.
     FlapLimit,
     /// The window in which a node's outages are counted, in milliseconds.
     FlapWindow,
 }
 
-/// What a value counts.
+/// The unit of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
-    /// Things.
+pub enum SettingUnit {
     Count,
-    /// Bytes in a second.
     BytesPerSecond,
-    /// Milliseconds.
     Milliseconds,
     /// On or off.
     Switch,
-    /// Parts of a hundred.
     Percent,
 }
 
-/// Why a value cannot be set.
+/// The reason why a setting or its value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadSetting {
-    /// There is no such setting.
+pub enum SettingError {
     #[error("unknown setting {name:?}: list settings with `shardloom settings`")]
-    Unknown {
-        /// The name that was given.
-        name: String,
-    },
-    /// The text is no value of this setting.
+    Unknown { name: String },
+    /// The text cannot be parsed as a value of this setting.
     #[error("invalid value {text:?} for {}: {}", setting.name(), setting.unit().example())]
-    Unreadable {
-        /// The setting.
-        setting: Setting,
-        /// The text that was given.
-        text: String,
-    },
-    /// The value is too small or too large.
+    Unreadable { setting: Setting, text: String },
     #[error(
         "{} is outside the range {} to {} for {}",
-        setting.show(*value), setting.show(setting.least()), setting.show(setting.most()), setting.name()
+        setting.format_value(*value), setting.format_value(setting.min_value()), setting.format_value(setting.max_value()), setting.name()
     )]
-    OutOfRange {
-        /// The setting.
-        setting: Setting,
-        /// The value that was given.
-        value: u64,
-    },
+    OutOfRange { setting: Setting, value: u64 },
 }
 
 const MINUTE_MS: u64 = 60_000;
-/// Replicas, where nobody has said otherwise.
-const REPLICAS: u64 = 3;
-/// Each shard that learns costs its owner reads, and its learner writes, beside what they serve.
-const MOVES_IN_FLIGHT: u64 = 8;
-/// More is no bound any more.
-const MOVES_IN_FLIGHT_MOST: u64 = 4_096;
-/// A quarter of a 1 Gbit/s link, and a third of what a plain disk takes in.
-const MOVE_RATE: u64 = 32 << 20;
-/// Below it, a large shard would never be there.
-const MOVE_RATE_LEAST: u64 = 64 << 10;
-const MOVE_RATE_MOST: u64 = 16 << 30;
-/// A restart, also of a machine, must not set all of its data moving.
-const REPLICA_GRACE_MS: u64 = 10 * MINUTE_MS;
-/// Twice a lease: before that nobody knows whether the node is silent at all.
-const REPLICA_GRACE_LEAST_MS: u64 = 2_000;
-const REPLICA_GRACE_MOST_MS: u64 = 7 * 24 * 60 * MINUTE_MS;
-/// What moves cost, a tenth more or less of load is not worth.
-const BALANCE_THRESHOLD_PERCENT: u64 = 10;
-/// Beyond it, a node may carry twice its share: no balance any more.
-const BALANCE_THRESHOLD_MOST_PERCENT: u64 = 100;
-/// Ten runs of the weigher: a load that comes and goes in that time moves a shard once.
-const COOL_DOWN_MS: u64 = 5 * MINUTE_MS;
-const COOL_DOWN_MOST_MS: u64 = 24 * 60 * MINUTE_MS;
-/// Below it, two outages would have to follow each other faster than a node can start.
-const FLAP_WINDOW_LEAST_MS: u64 = 10_000;
-const FLAP_WINDOW_MOST_MS: u64 = 24 * 60 * MINUTE_MS;
+const DEFAULT_REPLICAS: u64 = 3;
+/// Each shard copy costs the owner reads and the learner writes, on top of their regular load.
+const DEFAULT_MOVES_IN_FLIGHT: u64 = 8;
+/// A higher value would effectively be no limit.
+const MOVES_IN_FLIGHT_MAX: u64 = 4_096;
+/// A quarter of a 1 Gbit/s link, and a third of an ordinary disk's write throughput.
+const DEFAULT_MOVE_RATE: u64 = 32 << 20;
+/// At a lower rate, copying a large shard would never finish.
+const MOVE_RATE_MIN: u64 = 64 << 10;
+const MOVE_RATE_MAX: u64 = 16 << 30;
+/// Restarting a node, or rebooting its machine, must not cause all of its data to move.
+const DEFAULT_REPLICA_GRACE_MS: u64 = 10 * MINUTE_MS;
+/// Twice the lease duration. Any sooner, it is not known whether the node is unreachable at all.
+const REPLICA_GRACE_MIN_MS: u64 = 2_000;
+const REPLICA_GRACE_MAX_MS: u64 = 7 * 24 * 60 * MINUTE_MS;
+/// A load difference of 10% is not worth the cost of moving shards.
+const DEFAULT_BALANCE_THRESHOLD_PERCENT: u64 = 10;
+/// Above this, a node could carry twice its share, which is no longer balanced.
+const BALANCE_THRESHOLD_MAX_PERCENT: u64 = 100;
+/// Ten weigher runs. A load spike within that time moves a shard only once.
+const DEFAULT_COOL_DOWN_MS: u64 = 5 * MINUTE_MS;
+const COOL_DOWN_MAX_MS: u64 = 24 * 60 * MINUTE_MS;
+/// With a shorter window, two outages would have to follow each other faster than a node can start.
+const FLAP_WINDOW_MIN_MS: u64 = 10_000;
+const FLAP_WINDOW_MAX_MS: u64 = 24 * 60 * MINUTE_MS;
 
 impl Setting {
-    /// All of them, in the order in which they are listed.
+    /// All settings, in display order.
     pub const ALL: [Setting; 9] = [
         Setting::Replicas,
         Setting::MovesInFlight,
@@ -119,7 +100,7 @@ impl Setting {
         Setting::FlapWindow,
     ];
 
-    /// What operators call it.
+    /// Returns the name that operators use.
     pub fn name(self) -> &'static str {
         match self {
             Setting::Replicas => "replicas",
@@ -134,8 +115,8 @@ impl Setting {
         }
     }
 
-    /// What it is for, in one sentence.
-    pub fn about(self) -> &'static str {
+    /// Returns a one-sentence description.
+    pub fn description(self) -> &'static str {
         match self {
             Setting::Replicas => "number of nodes that store each shard (all nodes, in a smaller cluster)",
             Setting::MovesInFlight => "number of shards that a node copies at a time",
@@ -154,78 +135,66 @@ impl Setting {
         }
     }
 
-    /// What its value counts.
-    pub fn unit(self) -> Unit {
+    pub fn unit(self) -> SettingUnit {
         match self {
-            Setting::Replicas | Setting::MovesInFlight | Setting::FlapLimit => Unit::Count,
-            Setting::MoveRate => Unit::BytesPerSecond,
-            Setting::ReplicaGrace | Setting::CoolDown | Setting::FlapWindow => Unit::Milliseconds,
-            Setting::Levelling => Unit::Switch,
-            Setting::BalanceThreshold => Unit::Percent,
+            Setting::Replicas | Setting::MovesInFlight | Setting::FlapLimit => SettingUnit::Count,
+            Setting::MoveRate => SettingUnit::BytesPerSecond,
+            Setting::ReplicaGrace | Setting::CoolDown | Setting::FlapWindow => SettingUnit::Milliseconds,
+            Setting::Levelling => SettingUnit::Switch,
+            Setting::BalanceThreshold => SettingUnit::Percent,
         }
     }
 
-    /// Its value where nobody has set it.
     pub fn default_value(self) -> u64 {
         match self {
-            Setting::Replicas => REPLICAS,
-            Setting::MovesInFlight => MOVES_IN_FLIGHT,
-            Setting::MoveRate => MOVE_RATE,
-            Setting::ReplicaGrace => REPLICA_GRACE_MS,
+            Setting::Replicas => DEFAULT_REPLICAS,
+            Setting::MovesInFlight => DEFAULT_MOVES_IN_FLIGHT,
+            Setting::MoveRate => DEFAULT_MOVE_RATE,
+            Setting::ReplicaGrace => DEFAULT_REPLICA_GRACE_MS,
             Setting::Levelling => 1,
-            Setting::BalanceThreshold => BALANCE_THRESHOLD_PERCENT,
-            Setting::CoolDown => COOL_DOWN_MS,
+            Setting::BalanceThreshold => DEFAULT_BALANCE_THRESHOLD_PERCENT,
+            Setting::CoolDown => DEFAULT_COOL_DOWN_MS,
             Setting::FlapLimit => u64::from(FlapRule::DEFAULT.limit),
             Setting::FlapWindow => FlapRule::DEFAULT.window.as_millis() as u64,
         }
     }
 
-    /// The least value.
-    pub fn least(self) -> u64 {
+    pub fn min_value(self) -> u64 {
         match self {
             Setting::Replicas | Setting::MovesInFlight => 1,
-            Setting::MoveRate => MOVE_RATE_LEAST,
-            Setting::ReplicaGrace => REPLICA_GRACE_LEAST_MS,
+            Setting::MoveRate => MOVE_RATE_MIN,
+            Setting::ReplicaGrace => REPLICA_GRACE_MIN_MS,
             Setting::Levelling | Setting::BalanceThreshold | Setting::CoolDown | Setting::FlapLimit => 0,
-            Setting::FlapWindow => FLAP_WINDOW_LEAST_MS,
+            Setting::FlapWindow => FLAP_WINDOW_MIN_MS,
         }
     }
 
-    /// The largest value.
-    pub fn most(self) -> u64 {
+    pub fn max_value(self) -> u64 {
         match self {
             Setting::Replicas => REPLICAS_MAX as u64,
-            Setting::MovesInFlight => MOVES_IN_FLIGHT_MOST,
-            Setting::MoveRate => MOVE_RATE_MOST,
-            Setting::ReplicaGrace => REPLICA_GRACE_MOST_MS,
+            Setting::MovesInFlight => MOVES_IN_FLIGHT_MAX,
+            Setting::MoveRate => MOVE_RATE_MAX,
+            Setting::ReplicaGrace => REPLICA_GRACE_MAX_MS,
             Setting::Levelling => 1,
-            Setting::BalanceThreshold => BALANCE_THRESHOLD_MOST_PERCENT,
-            Setting::CoolDown => COOL_DOWN_MOST_MS,
-            // One more must fit into what the leader remembers.
+            Setting::BalanceThreshold => BALANCE_THRESHOLD_MAX_PERCENT,
+            Setting::CoolDown => COOL_DOWN_MAX_MS,
+            // The leader must be able to track one more outage than the limit.
             Setting::FlapLimit => u64::from(FLAPS_MAX) - 1,
-            Setting::FlapWindow => FLAP_WINDOW_MOST_MS,
+            Setting::FlapWindow => FLAP_WINDOW_MAX_MS,
         }
     }
 
-    /// The setting of that name.
-    ///
-    /// # Errors
-    ///
-    /// There is none.
-    pub fn of(name: &str) -> Result<Setting, BadSetting> {
+    /// Returns the setting with this name.
+    pub fn from_name(name: &str) -> Result<Setting, SettingError> {
         let named = Setting::ALL.into_iter().find(|setting| setting.name() == name);
-        named.ok_or_else(|| BadSetting::Unknown { name: name.to_owned() })
+        named.ok_or_else(|| SettingError::Unknown { name: name.to_owned() })
     }
 
-    /// Reads a value as people write it.
-    ///
-    /// # Errors
-    ///
-    /// It is none, or out of range.
-    pub fn parse(self, text: &str) -> Result<u64, BadSetting> {
-        let unreadable = || BadSetting::Unreadable { setting: self, text: text.to_owned() };
+    /// Parses a human-readable value, and checks its range.
+    pub fn parse(self, text: &str) -> Result<u64, SettingError> {
+        let unreadable = || SettingError::Unreadable { setting: self, text: text.to_owned() };
         let text = text.trim();
-        if self.unit() == Unit::Switch {
+        if self.unit() == SettingUnit::Switch {
             return match text {
                 "on" => Ok(1),
                 "off" => Ok(0),
@@ -241,21 +210,17 @@ impl Setting {
         Ok(value)
     }
 
-    /// Whether the value may be set.
-    ///
-    /// # Errors
-    ///
-    /// It is out of range.
-    pub fn check(self, value: u64) -> Result<(), BadSetting> {
-        match (self.least()..=self.most()).contains(&value) {
+    /// Checks that the value is in range.
+    pub fn check(self, value: u64) -> Result<(), SettingError> {
+        match (self.min_value()..=self.max_value()).contains(&value) {
             true => Ok(()),
-            false => Err(BadSetting::OutOfRange { setting: self, value }),
+            false => Err(SettingError::OutOfRange { setting: self, value }),
         }
     }
 
-    /// A value as people read it, and as `parse` takes it.
-    pub fn show(self, value: u64) -> String {
-        if self.unit() == Unit::Switch {
+    /// Formats a value for humans, in a form that `parse` accepts.
+    pub fn format_value(self, value: u64) -> String {
+        if self.unit() == SettingUnit::Switch {
             return if value == 0 { "off" } else { "on" }.to_owned();
         }
         let fitting =
@@ -265,8 +230,8 @@ impl Setting {
 }
 
 impl Setting {
-    /// The level of formats that it needs.
-    pub(crate) fn level(self) -> Level {
+    /// Returns the format level that this setting requires.
+    pub(crate) fn level(self) -> FormatLevel {
         match self {
             Setting::Replicas
             | Setting::MovesInFlight
@@ -274,51 +239,53 @@ impl Setting {
             | Setting::ReplicaGrace
             | Setting::Levelling
             | Setting::BalanceThreshold
-            | Setting::CoolDown => Level(1),
-            Setting::FlapLimit | Setting::FlapWindow => Level(2),
+            | Setting::CoolDown => FormatLevel(1),
+            Setting::FlapLimit | Setting::FlapWindow => FormatLevel(2),
         }
     }
 }
 
-impl Unit {
-    /// Its name in the API.
+impl SettingUnit {
+    /// Returns the unit's name in the API.
     pub fn name(self) -> &'static str {
         match self {
-            Unit::Count => "count",
-            Unit::BytesPerSecond => "bytes/s",
-            Unit::Milliseconds => "ms",
-            Unit::Switch => "switch",
-            Unit::Percent => "percent",
+            SettingUnit::Count => "count",
+            SettingUnit::BytesPerSecond => "bytes/s",
+            SettingUnit::Milliseconds => "ms",
+            SettingUnit::Switch => "switch",
+            SettingUnit::Percent => "percent",
         }
     }
 
-    /// The ways to write it, the largest first.
+    /// Returns the unit's suffixes and their multipliers, largest first.
     fn suffixes(self) -> &'static [(&'static str, u64)] {
         match self {
-            Unit::Count | Unit::Switch => &[("", 1)],
-            Unit::Percent => &[("%", 1)],
-            Unit::BytesPerSecond => &[("GiB/s", 1 << 30), ("MiB/s", 1 << 20), ("KiB/s", 1 << 10), ("B/s", 1)],
-            Unit::Milliseconds => &[("h", 60 * MINUTE_MS), ("m", MINUTE_MS), ("s", 1_000), ("ms", 1)],
+            SettingUnit::Count | SettingUnit::Switch => &[("", 1)],
+            SettingUnit::Percent => &[("%", 1)],
+            SettingUnit::BytesPerSecond => {
+                &[("GiB/s", 1 << 30), ("MiB/s", 1 << 20), ("KiB/s", 1 << 10), ("B/s", 1)]
+            }
+            SettingUnit::Milliseconds => &[("h", 60 * MINUTE_MS), ("m", MINUTE_MS), ("s", 1_000), ("ms", 1)],
         }
     }
 
-    /// How many of the unit one of the suffix is. A bare number counts the unit itself.
+    /// Returns the multiplier for a suffix. A number without a suffix is in the base unit.
     fn factor(self, suffix: &str) -> Option<u64> {
         let named = |(known, factor): &(&str, u64)| {
             let short = known.trim_end_matches("/s");
-            (suffix == *known || (self == Unit::BytesPerSecond && suffix == short)).then_some(*factor)
+            (suffix == *known || (self == SettingUnit::BytesPerSecond && suffix == short)).then_some(*factor)
         };
         if suffix.is_empty() { Some(1) } else { self.suffixes().iter().find_map(named) }
     }
 
-    /// What a value looks like.
+    /// Returns a hint that shows an example value.
     fn example(self) -> &'static str {
         match self {
-            Unit::Count => "expected a whole number, such as 3",
-            Unit::BytesPerSecond => "expected a rate, such as 32MiB/s",
-            Unit::Milliseconds => "expected a duration, such as 90s, 10m or 2h",
-            Unit::Switch => "expected on or off",
-            Unit::Percent => "expected a percentage, such as 10%",
+            SettingUnit::Count => "expected a whole number, such as 3",
+            SettingUnit::BytesPerSecond => "expected a rate, such as 32MiB/s",
+            SettingUnit::Milliseconds => "expected a duration, such as 90s, 10m or 2h",
+            SettingUnit::Switch => "expected on or off",
+            SettingUnit::Percent => "expected a percentage, such as 10%",
         }
     }
 }
@@ -326,69 +293,65 @@ impl Unit {
 /// The values of all settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// Those that somebody has set.
+    /// The values that were set explicitly.
     set: BTreeMap<Setting, u64>,
 }
 
 impl Settings {
-    /// Those of a new cluster.
-    pub(crate) fn founded(replicas: u32) -> Settings {
+    /// Returns the settings of a new cluster.
+    pub(crate) fn bootstrap(replicas: u32) -> Settings {
         Settings { set: BTreeMap::from([(Setting::Replicas, u64::from(replicas))]) }
     }
 
-    /// The value in force.
+    /// Returns the effective value.
     pub fn value(&self, setting: Setting) -> u64 {
         self.set.get(&setting).copied().unwrap_or_else(|| setting.default_value())
     }
 
-    /// Sets several at once: all, or none.
-    ///
-    /// # Errors
-    ///
-    /// A value is out of range.
-    pub fn set(&mut self, values: &[(Setting, u64)]) -> Result<(), BadSetting> {
+    /// Sets several values atomically. Fails if any of them is out of range.
+    pub fn set(&mut self, values: &[(Setting, u64)]) -> Result<(), SettingError> {
         values.iter().try_for_each(|(setting, value)| setting.check(*value))?;
         self.set.extend(values.iter().copied());
         Ok(())
     }
 
-    /// How many replicas a shard is to have.
+    /// Returns the configured number of replicas per shard.
     pub fn replicas(&self) -> u8 {
         self.value(Setting::Replicas).clamp(1, REPLICAS_MAX as u64) as u8
     }
 
-    /// How many shards may learn at once per node.
+    /// Returns the number of shards that a node may copy at a time.
     pub fn moves_in_flight(&self) -> usize {
         self.value(Setting::MovesInFlight) as usize
     }
 
-    /// How many bytes of snapshots a node may send in a second.
+    /// Returns the rate at which a node may send snapshots, in bytes per second.
     pub fn move_rate_bytes(&self) -> u64 {
         self.value(Setting::MoveRate)
     }
 
-    /// How far a node's load may be from its share, in percent of the share.
+    /// Returns the allowed deviation of a node's load from its share, in percent of the share.
     pub fn balance_threshold_percent(&self) -> u32 {
-        self.value(Setting::BalanceThreshold).min(BALANCE_THRESHOLD_MOST_PERCENT) as u32
+        self.value(Setting::BalanceThreshold).min(BALANCE_THRESHOLD_MAX_PERCENT) as u32
     }
 
-    /// How long a shard that was moved for the sake of balance is not moved again for it.
+    /// Returns the time before a rebalanced shard can be rebalanced again.
     pub fn cool_down(&self) -> Duration {
         Duration::from_millis(self.value(Setting::CoolDown))
     }
 
-    /// Whether the leader moves shards for the sake of balance by itself.
-    pub fn levelling(&self) -> Levelling {
-        if self.value(Setting::Levelling) == 0 { Levelling::Paused } else { Levelling::On }
+    /// Returns whether the leader rebalances shards automatically.
+    pub fn rebalancing(&self) -> RebalancingMode {
+        if self.value(Setting::Levelling) == 0 { RebalancingMode::Paused } else { RebalancingMode::On }
     }
 
-    /// How many outages bring a node into quarantine.
-    pub fn flaps(&self) -> FlapRule {
+    /// Returns the rule that determines how many outages quarantine a node.
+    pub fn flap_rule(&self) -> FlapRule {
         let limit = self.value(Setting::FlapLimit).min(u64::from(FLAPS_MAX)) as u32;
         FlapRule { limit, window: Duration::from_millis(self.value(Setting::FlapWindow)) }
     }
 
-    /// How long a silent node stays a replica, where somebody has set it.
+    /// Returns the time for which an unreachable node remains a replica, if it was set explicitly.
     pub fn replica_grace(&self) -> Option<Duration> {
         self.set.get(&Setting::ReplicaGrace).copied().map(Duration::from_millis)
     }
@@ -399,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_read_as_people_write_them_and_shown_the_same() {
+    fn values_parse_and_format() {
         for (setting, text, value) in [
             (Setting::Replicas, "5", 5),
             (Setting::MovesInFlight, "4", 4),
@@ -417,35 +380,35 @@ mod tests {
             (Setting::FlapWindow, "10m", 600_000),
         ] {
             assert_eq!(setting.parse(text), Ok(value));
-            assert_eq!(setting.show(value), text);
+            assert_eq!(setting.format_value(value), text);
         }
         assert_eq!(Setting::MoveRate.parse("64 MiB"), Ok(64 << 20));
         assert_eq!(Setting::ReplicaGrace.parse("60000"), Ok(60_000));
-        assert_eq!(Setting::ReplicaGrace.show(60_000), "1m");
+        assert_eq!(Setting::ReplicaGrace.format_value(60_000), "1m");
     }
 
     #[test]
-    fn what_is_no_value_is_refused_with_what_would_be_one() {
-        let refused = |setting: Setting, text: &str| setting.parse(text).unwrap_err().to_string();
-        assert_eq!(refused(Setting::Replicas, "0"), "0 is outside the range 1 to 5 for replicas");
+    fn invalid_value_error_shows_valid_form() {
+        let error = |setting: Setting, text: &str| setting.parse(text).unwrap_err().to_string();
+        assert_eq!(error(Setting::Replicas, "0"), "0 is outside the range 1 to 5 for replicas");
         assert_eq!(
-            refused(Setting::ReplicaGrace, "1s"),
+            error(Setting::ReplicaGrace, "1s"),
             "1s is outside the range 2s to 168h for replica_grace"
         );
         let example = "invalid value \"fast\" for move_rate: expected a rate, such as 32MiB/s";
-        assert_eq!(refused(Setting::MoveRate, "fast"), example);
-        assert!(refused(Setting::Replicas, "3m").contains("such as 3"));
-        assert!(refused(Setting::Levelling, "1").contains("on or off"));
-        assert!(refused(Setting::BalanceThreshold, "101%").contains("0 to 100%"));
-        assert!(refused(Setting::MoveRate, "99999999999999999999").contains("invalid value"));
-        assert!(Setting::of("replica").unwrap_err().to_string().contains("shardloom settings"));
+        assert_eq!(error(Setting::MoveRate, "fast"), example);
+        assert!(error(Setting::Replicas, "3m").contains("such as 3"));
+        assert!(error(Setting::Levelling, "1").contains("on or off"));
+        assert!(error(Setting::BalanceThreshold, "101%").contains("0 to 100%"));
+        assert!(error(Setting::MoveRate, "99999999999999999999").contains("invalid value"));
+        assert!(Setting::from_name("replica").unwrap_err().to_string().contains("shardloom settings"));
     }
 
     #[test]
-    fn several_are_set_together_or_not_at_all() {
-        let mut settings = Settings::founded(3);
+    fn set_is_atomic() {
+        let mut settings = Settings::bootstrap(3);
         let bad = settings.set(&[(Setting::Replicas, 5), (Setting::MovesInFlight, 0)]);
-        assert_eq!(bad, Err(BadSetting::OutOfRange { setting: Setting::MovesInFlight, value: 0 }));
+        assert_eq!(bad, Err(SettingError::OutOfRange { setting: Setting::MovesInFlight, value: 0 }));
         assert_eq!(settings.replicas(), 3);
         assert_eq!(settings.set(&[(Setting::Replicas, 5), (Setting::MovesInFlight, 2)]), Ok(()));
         assert_eq!((settings.replicas(), settings.moves_in_flight()), (5, 2));

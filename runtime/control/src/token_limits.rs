@@ -1,4 +1,4 @@
-//! For which workloads a token is, and until when.
+//! Token limits: the workloads that a token covers, and its expiry.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,54 +6,55 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::level::Level;
+use crate::level::FormatLevel;
 
-/// Workloads, or beginnings of names, that one token may be for: they are compared with at each use.
+/// Maximum number of workload names or prefixes per token. They are matched on every use of the token.
 pub(crate) const TOKEN_WORKLOADS_MAX: usize = 32;
-/// Bytes of the name of a workload.
+/// Maximum length of a workload name.
 const NAME_BYTES_MAX: usize = 128;
 
-/// What a token is bounded by beside its role. By default by nothing: it is for the whole cluster, until it is revoked.
+/// A token's restrictions in addition to its role. The default has none: the token covers the whole cluster
+/// until it is revoked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenLimits {
-    /// The workloads that it is for, and nothing else of the cluster; all of it where there is none.
-    pub workloads: BTreeSet<Workloads>,
-    /// When the leader revokes it, in milliseconds since 1970 by the cluster's time.
+    /// The only workloads that the token covers. If empty, the token covers the whole cluster.
+    pub workloads: BTreeSet<WorkloadPattern>,
+    /// The cluster time at which the leader revokes the token, in milliseconds since 1970.
     pub ends_at_unix_ms: Option<u64>,
 }
 
 impl TokenLimits {
-    /// Whether it is for the whole cluster, until somebody revokes it.
-    pub fn is_none(&self) -> bool {
+    /// Returns whether the token covers the whole cluster and does not expire.
+    pub fn is_unrestricted(&self) -> bool {
         *self == TokenLimits::default()
     }
 
-    /// Whether the token is for the whole cluster.
-    pub fn has_cluster(&self) -> bool {
+    /// Returns whether the token covers the whole cluster.
+    pub fn is_cluster_wide(&self) -> bool {
         self.workloads.is_empty()
     }
 
-    /// Whether the token is for a workload.
-    pub fn has(&self, workload: &str) -> bool {
-        self.has_cluster() || self.workloads.iter().any(|named| named.has(workload))
+    /// Returns whether the token covers a workload.
+    pub fn covers(&self, workload: &str) -> bool {
+        self.is_cluster_wide() || self.workloads.iter().any(|pattern| pattern.matches(workload))
     }
 
-    /// The workloads, for people.
-    pub fn named(&self) -> String {
-        self.workloads.iter().map(|named| &*named.0).collect::<Vec<&str>>().join(", ")
+    /// Formats the workload patterns as a comma-separated list.
+    pub fn format_workloads(&self) -> String {
+        self.workloads.iter().map(|pattern| &*pattern.0).collect::<Vec<&str>>().join(", ")
     }
 
-    /// The level of formats that they need: older nodes would take the token for one without limits.
-    pub(crate) fn level(&self) -> Level {
-        if self.is_none() { Level(1) } else { Level(9) }
+    /// Returns the format level that these limits require. Older nodes would treat the token as unrestricted.
+    pub(crate) fn level(&self) -> FormatLevel {
+        if self.is_unrestricted() { FormatLevel(1) } else { FormatLevel(9) }
     }
 }
 
 impl fmt::Display for TokenLimits {
-    /// For people, behind what the token is.
+    /// Formats the limits as a suffix for the token's description.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.has_cluster() {
-            write!(f, " for {}", self.named())?;
+        if !self.is_cluster_wide() {
+            write!(f, " for {}", self.format_workloads())?;
         }
         if self.ends_at_unix_ms.is_some() {
             f.write_str(", with an expiry")?;
@@ -62,55 +63,54 @@ impl fmt::Display for TokenLimits {
     }
 }
 
-/// A workload by its name, or with a `*` at the end all whose names begin like this.
+/// A workload name, or a name prefix followed by `*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct Workloads(String);
+pub struct WorkloadPattern(String);
 
-/// What was written names no workloads.
+/// The error for an invalid workload pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid workload pattern {0:?}: expected a workload name, or a prefix pattern such as preview-*")]
-pub struct WorkloadsError(String);
+pub struct ParsePatternError(String);
 
-impl Workloads {
-    /// Whether this workload is among them.
-    pub fn has(&self, workload: &str) -> bool {
+impl WorkloadPattern {
+    pub fn matches(&self, workload: &str) -> bool {
         match self.0.strip_suffix('*') {
-            Some(begin) => workload.starts_with(begin),
+            Some(prefix) => workload.starts_with(prefix),
             None => workload == self.0,
         }
     }
 }
 
-impl FromStr for Workloads {
-    type Err = WorkloadsError;
+impl FromStr for WorkloadPattern {
+    type Err = ParsePatternError;
 
-    fn from_str(text: &str) -> Result<Workloads, WorkloadsError> {
+    fn from_str(text: &str) -> Result<WorkloadPattern, ParsePatternError> {
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         let name = text.strip_suffix('*').unwrap_or(text);
         if text.is_empty() || text.len() > NAME_BYTES_MAX || !name.chars().all(plain) {
-            return Err(WorkloadsError(text.chars().take(NAME_BYTES_MAX).collect()));
+            return Err(ParsePatternError(text.chars().take(NAME_BYTES_MAX).collect()));
         }
-        Ok(Workloads(text.to_owned()))
+        Ok(WorkloadPattern(text.to_owned()))
     }
 }
 
-impl fmt::Display for Workloads {
+impl fmt::Display for WorkloadPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl From<Workloads> for String {
-    fn from(workloads: Workloads) -> String {
+impl From<WorkloadPattern> for String {
+    fn from(workloads: WorkloadPattern) -> String {
         workloads.0
     }
 }
 
-impl TryFrom<String> for Workloads {
-    type Error = WorkloadsError;
+impl TryFrom<String> for WorkloadPattern {
+    type Error = ParsePatternError;
 
-    fn try_from(text: String) -> Result<Workloads, WorkloadsError> {
+    fn try_from(text: String) -> Result<WorkloadPattern, ParsePatternError> {
         text.parse()
     }
 }
@@ -120,18 +120,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_for_what_it_names_or_else_for_everything() {
-        let limits = |named: &[&str]| TokenLimits {
-            workloads: named.iter().map(|text| text.parse().unwrap()).collect(),
+    fn token_covers_matching_workloads() {
+        let limits = |patterns: &[&str]| TokenLimits {
+            workloads: patterns.iter().map(|text| text.parse().unwrap()).collect(),
             ends_at_unix_ms: None,
         };
         let some = limits(&["shop", "preview-*"]);
-        let found = ["shop", "shop2", "preview-", "preview-7", "preview", "bank"].map(|name| some.has(name));
+        let found =
+            ["shop", "shop2", "preview-", "preview-7", "preview", "bank"].map(|name| some.covers(name));
         assert_eq!(found, [true, false, true, true, false, false]);
-        assert!(!some.has_cluster() && !limits(&["*"]).has_cluster() && limits(&["*"]).has("bank"));
-        assert!(limits(&[]).has("bank") && limits(&[]).has_cluster());
+        assert!(
+            !some.is_cluster_wide() && !limits(&["*"]).is_cluster_wide() && limits(&["*"]).covers("bank")
+        );
+        assert!(limits(&[]).covers("bank") && limits(&[]).is_cluster_wide());
         for text in ["", "a*b", "**", "a b", "a/b"] {
-            assert!(text.parse::<Workloads>().is_err(), "{text:?}");
+            assert!(text.parse::<WorkloadPattern>().is_err(), "{text:?}");
         }
     }
 }

@@ -1,15 +1,15 @@
-//! The weigher: which component says how heavy shards are, and how it fares.
+//! The state of the weigher, which is the component that computes shard weights.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
-/// The weigher that is plugged in, and how it fares.
+/// The configured weigher and its health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WeigherState {
-    /// Digest of its component.
+    /// The digest of the weigher's component.
     pub component: Digest,
-    /// Index of the entry with its last weights; 0 before the first.
+    /// The index of the entry with its latest weights, or 0 before the first.
     pub weights_since: u64,
-    /// Why its last run failed, if it did.
+    /// The error of its last run, if that run failed.
     pub alarm: Option<String>,
 }

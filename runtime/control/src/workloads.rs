@@ -1,86 +1,93 @@
-//! What becomes of a workload when it is deployed and when it is taken away.
+//! Deploys and undeploys workloads.
 
-use shardloom_protocol::kept::KeptName;
-use shardloom_protocol::placement::Placement;
+use shardloom_protocol::placement::KeyPlacement;
+use shardloom_protocol::saved::SavedName;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use crate::events::Event;
 use crate::exclusions::Labels;
-use crate::level::Level;
-use crate::operation::Entry;
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::ApplyContext;
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 use crate::versions::Workload;
 
-/// From this level on a pause belongs to the state of a name, deployed or not.
-pub(crate) const STATES_PAUSE_SINCE: Level = Level(9);
+/// From this level, a pause applies to a workload's state, whether or not the workload is deployed.
+pub(crate) const STATES_PAUSE_SINCE: FormatLevel = FormatLevel(9);
 
-/// From this level on the control log rejects a host that another workload has.
-const UNIQUE_HOSTS_SINCE: Level = Level(10);
+/// From this level, the control log rejects a hostname that another workload uses.
+const UNIQUE_HOSTS_SINCE: FormatLevel = FormatLevel(10);
 
 impl ControlState {
-    /// Deploys a workload.
     pub(crate) fn deploy(
         &mut self,
-        entry: &Entry,
+        entry: &ApplyContext,
         name: &str,
         spec: &WorkloadSpec,
         replaces: u64,
         labels: Labels,
-    ) -> Result<Outcome, Refused> {
-        self.level_4.restores.may_deploy(name)?;
-        // What is given up needs no asking: there may be nobody left who has it.
+    ) -> Result<ControlOutcome, ControlRejection> {
+        self.level_4.restores.check_deploy(name)?;
+        // Dropping all required labels needs no check. There may be no node left that has them.
         if !labels.is_empty() {
-            self.later.exclusions.check(name, &labels, &self.members)?;
+            self.later.exclusions.check_required_labels(name, &labels, &self.members)?;
         }
         let index = entry.index;
-        let found = self.workloads.get(name);
-        let activation = found.as_ref().map_or(0, |workload| workload.activation);
+        let existing = self.workloads.get(name);
+        let activation = existing.as_ref().map_or(0, |workload| workload.activation);
         if activation != replaces {
-            let version = found.map_or(0, |workload| workload.current.version);
-            return Err(Refused::DeployConflict { name: name.to_owned(), version });
+            let version = existing.map_or(0, |workload| workload.current.version);
+            return Err(ControlRejection::DeployConflict { name: name.to_owned(), version });
         }
-        self.may_place_keys(name, spec, entry.movable_since)?;
-        self.may_claim_hosts(name, spec)?;
+        self.check_key_placement(name, spec, entry.movable_since)?;
+        self.check_hosts_available(name, spec)?;
         let version = match self.workloads.get_mut(name) {
             Some(workload) => {
                 let deployed = workload.deploy(name, index, spec.clone());
-                deployed.map_err(|refused| Refused::Version { reason: refused.to_string() })?
+                deployed.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?
             }
             None => {
-                self.forget_left(name);
-                let begun = Workload::begin(self.retired.remove(name).unwrap_or(0), index, spec.clone());
-                let version = begun.newest;
-                self.workloads.insert(name.to_owned(), begun);
+                self.clear_undeployed_placement(name);
+                let created = Workload::new(self.retired.remove(name).unwrap_or(0), index, spec.clone());
+                let version = created.newest;
+                self.workloads.insert(name.to_owned(), created);
                 version
             }
         };
         self.level_5.movable.remove(name);
-        self.later.exclusions.require(name, labels);
-        self.tell(index, Event::Deployed { name: name.to_owned(), version, component: spec.component });
-        Ok(Outcome::Deployed { version })
+        self.later.exclusions.set_required_labels(name, labels);
+        self.record_event(
+            index,
+            Event::Deployed { name: name.to_owned(), version, component: spec.component },
+        );
+        Ok(ControlOutcome::Deployed { version })
     }
 
-    /// Refuses to have the keys of a name looked for on other shards, unless nothing was written for it since
-    /// this entry.
-    pub(crate) fn may_place_keys(
+    /// Rejects a version that maps the workload's keys to other shards, unless nothing was written for the
+    /// workload since the entry `movable_since`.
+    pub(crate) fn check_key_placement(
         &self,
         name: &str,
         spec: &WorkloadSpec,
         movable_since: Option<u64>,
-    ) -> Result<(), Refused> {
-        // Below that level nobody can say so.
-        if self.level() < Level(5) || self.placement(name).is_none_or(|now| now.agrees_with(spec.placement()))
+    ) -> Result<(), ControlRejection> {
+        // Below level 5, a workload cannot be marked as movable.
+        if self.level() < FormatLevel(5)
+            || self.placement(name).is_none_or(|now| now.is_compatible_with(spec.placement()))
         {
             return Ok(());
         }
         let movable = movable_since.is_some_and(|since| self.level_5.movable.get(name) == Some(&since));
-        if movable { Ok(()) } else { Err(Refused::KeysStay { name: name.to_owned() }) }
+        if movable { Ok(()) } else { Err(ControlRejection::KeysStay { name: name.to_owned() }) }
     }
 
-    /// Rejects a version that adds a host which another workload's current version or canary has. Nodes check
-    /// this before they propose, but two concurrent changes can both pass that check.
-    pub(crate) fn may_claim_hosts(&self, name: &str, spec: &WorkloadSpec) -> Result<(), Refused> {
+    /// Rejects a version that adds a hostname used by another workload's current version or canary. Nodes
+    /// check this before they propose, but two concurrent changes can both pass that check.
+    pub(crate) fn check_hosts_available(
+        &self,
+        name: &str,
+        spec: &WorkloadSpec,
+    ) -> Result<(), ControlRejection> {
         if self.level() < UNIQUE_HOSTS_SINCE {
             return Ok(());
         }
@@ -95,80 +102,81 @@ impl ControlState {
                 let reason = format!(
                     "hostname {host} is in use by {other}: redeploy that workload without this --host first"
                 );
-                return Err(Refused::Version { reason });
+                return Err(ControlRejection::Version { reason });
             }
             // An operation deploys these when it ends, and must not fail at that point.
             let restores = self.level_4.restores.under_way.iter().flat_map(|restore| &restore.names);
-            let restored = restores.filter_map(|(other, kept)| match kept {
-                KeptName::Deployed(workload) => Some((other, workload)),
+            let restored = restores.filter_map(|(other, saved)| match saved {
+                SavedName::Deployed(workload) => Some((other, workload)),
                 _ => None,
             });
             for (other, workload) in restored.chain(self.admin_operations.converting()) {
                 if workload.running().any(|version| version.spec.hosts.contains(host)) {
                     let reason =
                         format!("hostname {host} is in use by {other}, which is being restored or converted");
-                    return Err(Refused::Version { reason });
+                    return Err(ControlRejection::Version { reason });
                 }
             }
         }
         Ok(())
     }
 
-    /// What places the keys of a name, or has placed them when it was last deployed.
-    fn placement(&self, name: &str) -> Option<Placement<'_>> {
+    /// Returns the placement of a workload's keys. For an undeployed workload, this is the placement of its
+    /// last deploy.
+    fn placement(&self, name: &str) -> Option<KeyPlacement<'_>> {
         if let Some(workload) = self.workloads.get(name) {
             return Some(workload.current.spec.placement());
         }
-        Some(Placement {
+        Some(KeyPlacement {
             shard_function: *self.left_by.get(name)?,
             key_from: self.level_3.keys_left_by.get(name),
-            state_scope: self.scope_left(name),
+            state_scope: self.undeployed_scope(name),
         })
     }
 
-    /// Whose the state was that a name has left.
-    pub fn scope_left(&self, name: &str) -> StateScope {
+    /// Returns the state scope that an undeployed workload had.
+    pub fn undeployed_scope(&self, name: &str) -> StateScope {
         if self.level_5.objects_left.contains(name) { StateScope::Object } else { StateScope::Shard }
     }
 
-    /// Forgets where the state was that a name has left.
-    pub(crate) fn forget_left(&mut self, name: &str) {
+    /// Drops the recorded placement of an undeployed workload.
+    pub(crate) fn clear_undeployed_placement(&mut self, name: &str) {
         self.left_by.remove(name);
         self.level_3.keys_left_by.remove(name);
         self.level_5.objects_left.remove(name);
     }
 
-    /// Takes a workload away; what it keeps stays.
-    pub(crate) fn undeploy(&mut self, index: u64, name: &str) -> Result<(), Refused> {
+    /// Undeploys a workload, and retains its state.
+    pub(crate) fn undeploy(&mut self, index: u64, name: &str) -> Result<(), ControlRejection> {
         let Some(workload) = self.workloads.remove(name) else {
-            return Err(Refused::UnknownWorkload { name: name.to_owned() });
+            return Err(ControlRejection::UnknownWorkload { name: name.to_owned() });
         };
-        self.later.exclusions.require(name, Labels::new());
+        self.later.exclusions.set_required_labels(name, Labels::new());
         if self.level() < STATES_PAUSE_SINCE {
             self.level_6.paused.remove(name);
         }
         self.retired.insert(name.to_owned(), workload.newest);
         let spec = &workload.current.spec;
-        if let Some(http) = spec.http.as_ref().filter(|_| self.level() >= Level(3)) {
+        if let Some(http) = spec.http.as_ref().filter(|_| self.level() >= FormatLevel(3)) {
             self.level_3.keys_left_by.insert(name.to_owned(), http.key_from.clone());
         }
         if spec.state_scope == StateScope::Object {
             self.level_5.objects_left.insert(name.to_owned());
         }
         self.left_by.insert(name.to_owned(), spec.shard_function);
-        self.tell(index, Event::Undeployed { name: name.to_owned() });
+        self.record_event(index, Event::Undeployed { name: name.to_owned() });
         Ok(())
     }
 
-    /// Takes a workload away, if it is deployed, and its state from everybody.
+    /// Undeploys a workload, if it is deployed, and deletes its state.
     pub(crate) fn delete_state(&mut self, index: u64, name: &str) {
-        // Who has this written knows that there is, or was, such a name.
+        // Ignore the error: the writer of the entry knows that the workload exists or once existed.
         let _ = self.undeploy(index, name);
-        // Nothing lies anywhere, so the next deploy may place keys as it likes.
-        self.forget_left(name);
+        // No state remains, so the next deploy may use any placement.
+        self.clear_undeployed_placement(name);
         self.level_5.movable.remove(name);
         self.level_6.paused.remove(name);
-        self.level_8.secrets.forget(name);
+        self.level_8.secrets.remove_workload(name);
         self.level_3.erasures.erase(name.to_owned(), index);
         self.supersede_backups(index);
     }
@@ -187,23 +195,23 @@ mod tests {
         state: &mut Option<ControlState>,
         index: u64,
         command: ControlCommand,
-    ) -> Result<Outcome, Refused> {
+    ) -> Result<ControlOutcome, ControlRejection> {
         ControlState::apply(state, index, Term(1), command).0
     }
 
     fn deploy() -> ControlCommand {
         let spec =
-            WorkloadSpec { shard_function: Some(Digest([2; 32])), ..WorkloadSpec::of(Digest([1; 32])) };
+            WorkloadSpec { shard_function: Some(Digest([2; 32])), ..WorkloadSpec::new(Digest([1; 32])) };
         ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec, replaces: 0 })
     }
 
     #[test]
-    fn keys_move_only_while_nobody_has_written_since_they_were_seen_to_be_none() {
+    fn key_move_requires_no_concurrent_write() {
         let mut state = None;
-        apply(&mut state, 1, ControlCommand::Found(Box::new(Founding::example()))).unwrap();
+        apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
         for level in 2..=5 {
             let raise =
-                ControlCommand::RaiseLevel(RaiseLevel { level: Level(level), proven: vec![NodeId(1)] });
+                ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(level), proven: vec![NodeId(1)] });
             apply(&mut state, level.into(), raise).unwrap();
         }
         let by = |function: u8, replaces| {
@@ -214,8 +222,8 @@ mod tests {
         let set = |movable| ControlCommand::SetMovable(SetMovable { name: "w".into(), movable });
         let moving =
             |movable_since, change| ControlCommand::MoveKeys(Box::new(MoveKeys { movable_since, change }));
-        let stay = || Err(Refused::KeysStay { name: "w".into() });
-        assert!(matches!(apply(&mut state, 9, set(true)), Err(Refused::UnknownWorkload { .. })));
+        let stay = || Err(ControlRejection::KeysStay { name: "w".into() });
+        assert!(matches!(apply(&mut state, 9, set(true)), Err(ControlRejection::UnknownWorkload { .. })));
         apply(&mut state, 10, by(2, 0)).unwrap();
         assert_eq!(apply(&mut state, 11, by(3, 10)), stay(), "nobody has looked for state");
 
@@ -226,7 +234,7 @@ mod tests {
         apply(&mut state, 15, set(true)).unwrap();
         apply(&mut state, 16, set(true)).unwrap();
         assert_eq!(apply(&mut state, 17, moving(15, by(3, 10))), stay(), "another deploy has looked since");
-        assert_eq!(apply(&mut state, 18, moving(16, by(3, 10))), Ok(Outcome::Deployed { version: 2 }));
+        assert_eq!(apply(&mut state, 18, moving(16, by(3, 10))), Ok(ControlOutcome::Deployed { version: 2 }));
 
         let back = |base| {
             let change = crate::versions::VersionChange::RollBack { to: None };
@@ -234,33 +242,37 @@ mod tests {
         };
         assert_eq!(apply(&mut state, 19, moving(16, back(18))), stay(), "that was for the deploy");
         apply(&mut state, 20, set(true)).unwrap();
-        assert_eq!(apply(&mut state, 21, moving(20, back(18))), Ok(Outcome::Deployed { version: 1 }));
+        assert_eq!(apply(&mut state, 21, moving(20, back(18))), Ok(ControlOutcome::Deployed { version: 1 }));
 
         apply(&mut state, 22, ControlCommand::RemoveWorkload(RemoveWorkload { name: "w".into() })).unwrap();
         assert_eq!(apply(&mut state, 23, by(3, 0)), stay(), "what it has left is where the function put it");
-        assert_eq!(apply(&mut state, 24, by(2, 0)), Ok(Outcome::Deployed { version: 3 }));
+        assert_eq!(apply(&mut state, 24, by(2, 0)), Ok(ControlOutcome::Deployed { version: 3 }));
     }
 
     #[test]
-    fn a_deletion_of_state_undeploys_and_gives_the_name_another_namespace() {
+    fn state_deletion_undeploys_and_changes_namespace() {
         let mut state = None;
-        apply(&mut state, 1, ControlCommand::Found(Box::new(Founding::example()))).unwrap();
+        apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
         let delete = || ControlCommand::DeleteState(DeleteState { name: "w".into() });
-        assert!(matches!(apply(&mut state, 2, delete()), Err(Refused::LevelAhead { .. })));
-        let raise = ControlCommand::RaiseLevel(RaiseLevel { level: Level(3), proven: vec![NodeId(1)] });
+        assert!(matches!(apply(&mut state, 2, delete()), Err(ControlRejection::LevelAhead { .. })));
+        let raise = ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(3), proven: vec![NodeId(1)] });
         apply(&mut state, 3, raise).unwrap();
         apply(&mut state, 4, deploy()).unwrap();
 
-        assert_eq!(apply(&mut state, 5, delete()), Ok(Outcome::Done));
+        assert_eq!(apply(&mut state, 5, delete()), Ok(ControlOutcome::Done));
         let found = state.as_ref().unwrap();
         assert!(found.workloads.is_empty() && found.left_by.is_empty());
         assert_eq!(found.level_3.erasures.namespace("w"), "w:5");
         let undeployed = (5, Event::Undeployed { name: "w".into() });
         assert_eq!(found.events.after(4, usize::MAX).events, [undeployed]);
 
-        // Again without a workload: its state alone, which is no event.
+        // Deleting again, with nothing deployed, affects only the state and emits no event.
         apply(&mut state, 6, delete()).unwrap();
-        assert_eq!(apply(&mut state, 7, deploy()), Ok(Outcome::Deployed { version: 2 }), "none comes twice");
+        assert_eq!(
+            apply(&mut state, 7, deploy()),
+            Ok(ControlOutcome::Deployed { version: 2 }),
+            "none comes twice"
+        );
         let found = state.as_ref().unwrap();
         assert_eq!(found.level_3.erasures.namespace("w"), "w:6");
         assert_eq!(found.events.after(5, usize::MAX).events.len(), 1);
@@ -271,12 +283,12 @@ mod tests {
         use crate::versions::VersionChange;
 
         let mut state = None;
-        apply(&mut state, 1, ControlCommand::Found(Box::new(Founding::example()))).unwrap();
+        apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
         for level in 2..=UNIQUE_HOSTS_SINCE.0 {
-            let raise = RaiseLevel { level: Level(level), proven: vec![NodeId(1)] };
+            let raise = RaiseLevel { level: FormatLevel(level), proven: vec![NodeId(1)] };
             apply(&mut state, level.into(), ControlCommand::RaiseLevel(raise)).unwrap();
         }
-        let plain = WorkloadSpec::of(Digest([1; 32]));
+        let plain = WorkloadSpec::new(Digest([1; 32]));
         let hosted = WorkloadSpec { hosts: ["shop.example".parse().unwrap()].into(), ..plain.clone() };
         let deploy = |name: &str, spec: &WorkloadSpec, replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: name.into(), spec: spec.clone(), replaces })
@@ -298,8 +310,8 @@ mod tests {
             let rollback = change("old", 21, VersionChange::RollBack { to: None });
             let claims = [deploy("old", &hosted, 21), change("old", 21, canary()), rollback];
             for (index, claim) in (index + 1..).zip(claims) {
-                let refused = apply(&mut state, index, claim).unwrap_err().to_string();
-                assert!(refused.contains("is in use by new"), "{refused}");
+                let rejection = apply(&mut state, index, claim).unwrap_err().to_string();
+                assert!(rejection.contains("is in use by new"), "{rejection}");
             }
         }
     }

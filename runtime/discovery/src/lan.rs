@@ -1,4 +1,4 @@
-//! Nodes on the local net: each says by multicast DNS where it is, and hears the others.
+//! Discovery on the local network. Each node announces itself over multicast DNS, and listens for the others.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
@@ -9,22 +9,23 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 const SERVICE: &str = "_shardloom._udp.local.";
-/// The record that tells whom a node wants to meet.
+/// The TXT record that names the group in which a node is looking for peers.
 const GROUP: &str = "group";
 
-/// This node on the local net; it leaves when this is dropped.
-pub(crate) struct Lan {
+/// This node's multicast DNS registration, which ends on drop.
+pub(crate) struct LanDiscovery {
     daemon: ServiceDaemon,
     events: Receiver<ServiceEvent>,
     group: String,
-    heard: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
+    discovered: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
 }
 
-impl Lan {
-    /// Says that a node of this group is on this machine, and listens for others.
-    pub(crate) fn join(port: u16, group: &str) -> Result<Lan, mdns_sd::Error> {
+impl LanDiscovery {
+    /// Announces a node of `group` on this machine, and listens for others.
+    pub(crate) fn join(port: u16, group: &str) -> Result<LanDiscovery, mdns_sd::Error> {
         let daemon = ServiceDaemon::new()?;
-        // Drawn by chance: in containers and on clones, processes have the same ids and ports.
+        // Use a random name, because processes in containers and on cloned machines have the same ids and
+        // ports.
         let name = format!("{:016x}-{group}", RandomState::new().hash_one(port));
         let host = format!("shardloom-{name}.local.");
         let group_record = [(GROUP, group)];
@@ -32,31 +33,31 @@ impl Lan {
             ServiceInfo::new(SERVICE, &name, &host, "", port, &group_record[..])?.enable_addr_auto();
         daemon.register(service)?;
         let events = daemon.browse(SERVICE)?;
-        Ok(Lan { daemon, events, group: group.to_owned(), heard: Mutex::default() })
+        Ok(LanDiscovery { daemon, events, group: group.to_owned(), discovered: Mutex::default() })
     }
 
-    /// Where nodes of the group are, by what was heard up to now.
-    pub(crate) fn heard(&self) -> Vec<SocketAddr> {
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Processes pending announcements, and returns the addresses of the group's nodes discovered so far.
+    pub(crate) fn poll_addresses(&self) -> Vec<SocketAddr> {
+        let mut discovered = self.discovered.lock().unwrap_or_else(PoisonError::into_inner);
         while let Ok(event) = self.events.try_recv() {
             match event {
                 ServiceEvent::ServiceResolved(found)
                     if found.txt_properties.get_property_val_str(GROUP) == Some(self.group.as_str()) =>
                 {
                     let addresses = found.addresses.iter().map(|ip| (ip.to_ip_addr(), found.port).into());
-                    heard.insert(found.fullname.clone(), addresses.collect());
+                    discovered.insert(found.fullname.clone(), addresses.collect());
                 }
-                ServiceEvent::ServiceRemoved(_, name) => drop(heard.remove(&name)),
+                ServiceEvent::ServiceRemoved(_, name) => drop(discovered.remove(&name)),
                 _ => {}
             }
         }
-        heard.values().flatten().copied().collect()
+        discovered.values().flatten().copied().collect()
     }
 }
 
-impl Drop for Lan {
+impl Drop for LanDiscovery {
     fn drop(&mut self) {
-        // The process may be ending, and its threads with it.
+        // The process may be exiting, so the daemon's thread may already be gone.
         let _ = self.daemon.shutdown();
     }
 }

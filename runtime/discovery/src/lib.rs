@@ -1,16 +1,16 @@
-//! Where other nodes may be: addresses from lists, DNS and the local net.
+//! Finds the addresses of other nodes, from static lists, DNS and the local network.
 //!
-//! This crate owns the resolver and multicast DNS. It must never know who is really there: an address is a hint
-//! where to dial.
+//! This crate contains the resolver and multicast DNS. It must not know which nodes actually exist: an
+//! address is only a candidate to dial.
 //!
-//! In reading order: [`Place`] is one thing that `--find` names; [`Places`] are all of them, and give addresses;
-//! [`own_address`] is where others reach this machine.
+//! In reading order: [`SeedSource`] is one value of `--find`. [`SeedResolver`] resolves all of them to
+//! addresses. [`own_address`] returns the address at which others reach this machine.
 
 mod lan;
 mod own_address;
-mod place;
-mod places;
+mod resolver;
+mod seed_source;
 
 pub use own_address::own_address;
-pub use place::{Place, PlaceError};
-pub use places::{Found, Places};
+pub use resolver::{ResolvedSeeds, SeedResolver};
+pub use seed_source::{ParseSeedError, SeedSource};

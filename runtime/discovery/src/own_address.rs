@@ -1,12 +1,12 @@
-//! Where others reach this machine.
+//! Determines the address at which others reach this machine.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
-/// An address for documentation (RFC 5737): the way there is the way to the outside.
-const OUTSIDE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
+/// A documentation address (RFC 5737), whose route is the default route.
+const EXTERNAL_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
-/// The address that this machine sends from to one of these, or to the outside. Nothing is sent: the system is
-/// only asked for the way. None if it has no way.
+/// Returns this machine's source address for reaching one of `towards`, or an external host. This only looks
+/// up routes, and sends nothing. Returns `None` if there is no route.
 pub fn own_address(towards: impl IntoIterator<Item = SocketAddr>) -> Option<IpAddr> {
     let from = |to: SocketAddr| -> Option<IpAddr> {
         let any: SocketAddr = if to.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0_u16; 8], 0).into() };
@@ -15,9 +15,9 @@ pub fn own_address(towards: impl IntoIterator<Item = SocketAddr>) -> Option<IpAd
         let own = socket.local_addr().ok()?.ip();
         (!own.is_unspecified()).then_some(own)
     };
-    let ways: Vec<IpAddr> = towards.into_iter().chain([OUTSIDE]).filter_map(from).collect();
-    // One of them is this machine itself.
-    ways.iter().find(|way| !way.is_loopback()).or(ways.first()).copied()
+    let sources: Vec<IpAddr> = towards.into_iter().chain([EXTERNAL_ADDRESS]).filter_map(from).collect();
+    // A target may be this machine itself, so prefer a non-loopback address.
+    sources.iter().find(|source| !source.is_loopback()).or(sources.first()).copied()
 }
 
 #[cfg(test)]
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn towards_this_machine_it_is_this_machine() {
+    fn finds_address_for_loopback_target() {
         let own = own_address(["127.0.0.1:9".parse().unwrap()]);
         assert!(own.is_some());
     }

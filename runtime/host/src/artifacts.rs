@@ -1,18 +1,17 @@
-//! The directory of components: their bytes, and the code compiled from them, each by the component's digest.
+//! The on-disk store of components and their compiled code, keyed by component digest.
 //!
 //! ```text
-//! <sha256>.wasm                    the component as it was uploaded
-//! <sha256>.<fingerprint>.native    compiled code for an engine of that fingerprint:
-//!     magic "SHLMCODE" | version (4 bytes, little endian) | sha256 of all that follows (32 bytes)
-//!     | length of the label (4 bytes, little endian) | label (postcard) | code
-//! <sha256>.<fingerprint>.functions what other components can have of its code, as `functions` has it
+//! <sha256>.wasm                    the component as uploaded
+//! <sha256>.<fingerprint>.native    compiled code for the engine with that fingerprint:
+//!     magic "SHLMCODE" | version (4 bytes, little endian) | sha256 of the rest (32 bytes)
+//!     | metadata length (4 bytes, little endian) | metadata (postcard) | code
+//! <sha256>.<fingerprint>.functions compiled functions for reuse (see `function_cache`)
 //! ```
 //!
-//! Compiled code is run as it is. It is only ever written here, by our own compiler; the directory is closed
-//! to everyone else (mode 0700). Code that was open to every user is removed; what a volume's driver has
-//! opened to the group of its volume is closed and kept, since who is in that group could as well have
-//! written the logs beside it. Where a checksum or a version does not fit, the code is compiled again from
-//! the component.
+//! Compiled code is executed without validation, so only our own compiler writes it, and the directory is
+//! private (mode 0700). World-writable code is deleted. Code that a volume driver made accessible to the
+//! volume's group is made private again and kept, because that group could equally have modified the logs
+//! next to it. On a checksum or version mismatch, the component is recompiled.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -26,130 +25,144 @@ use sha2::{Digest as _, Sha256};
 
 use crate::digest::Digest;
 use crate::engine::EngineKind;
-use crate::functions;
+use crate::function_cache;
 use crate::world::World;
 
 const CODE_MAGIC: &[u8; 8] = b"SHLMCODE";
 const CODE_VERSION: u32 = 1;
 const CODE_HEADER_BYTES: usize = 8 + 4 + 32 + 4;
 
-/// The permission bit that lets every user write.
-const ALL_WRITE: u32 = 0o002;
-/// The rights of all but the owner.
-const OTHERS: u32 = 0o077;
+/// The world-writable permission bit.
+const WORLD_WRITABLE: u32 = 0o002;
+/// The group and other permission bits.
+const GROUP_AND_OTHER: u32 = 0o077;
 
-/// What compiled code belongs to.
+/// Describes the component that a code file was compiled from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Label {
+pub(crate) struct CodeMetadata {
     pub(crate) digest: Digest,
     pub(crate) world: World,
     pub(crate) imports: Vec<String>,
     pub(crate) component_bytes: u64,
-    /// The file's name tells it, by the fingerprint.
+    /// Not stored, because the fingerprint in the file name identifies the engine.
     #[serde(skip)]
     pub(crate) engine: EngineKind,
 }
 
-/// A directory of components that belongs to this user alone.
+/// A component directory that is private to the current user.
 #[derive(Debug)]
 pub(crate) struct Artifacts {
     directory: PathBuf,
-    /// Numbers the temporary files of this process.
-    scratch: AtomicU64,
+    /// A counter for naming this process's temporary files.
+    temp_counter: AtomicU64,
 }
 
 impl Artifacts {
-    /// Opens the directory, or makes it; leftovers of an earlier crash are removed.
+    /// Opens or creates the directory, and deletes files left behind by a crash.
     pub(crate) fn open(directory: &Path) -> io::Result<Artifacts> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        close(directory, 0o700)?;
+        make_private(directory, 0o700)?;
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
-            let goes = match path.extension().and_then(|extension| extension.to_str()) {
+            let should_remove = match path.extension().and_then(|extension| extension.to_str()) {
                 Some("part") => true,
-                // A file of another user is never loaded.
-                Some("native" | "functions") => is_own(&fs::symlink_metadata(&path)?) && close(&path, 0o600)?,
+                // Files owned by another user are never loaded.
+                Some("native" | "functions") => {
+                    is_owned_by_us(&fs::symlink_metadata(&path)?) && make_private(&path, 0o600)?
+                }
                 _ => false,
             };
-            if goes {
+            if should_remove {
                 fs::remove_file(path)?;
             }
         }
-        Ok(Artifacts { directory: directory.to_owned(), scratch: AtomicU64::new(0) })
+        Ok(Artifacts { directory: directory.to_owned(), temp_counter: AtomicU64::new(0) })
     }
 
-    /// Keeps a component's bytes, durably.
+    /// Durably stores a component.
     pub(crate) fn write_component(&self, digest: &Digest, bytes: &[u8]) -> io::Result<()> {
-        self.write_whole(&self.component_path(digest), &[bytes])?;
+        self.write_atomic(&self.component_path(digest), &[bytes])?;
         File::open(&self.directory)?.sync_all()
     }
 
-    /// A component's bytes as they are on disk; none where it is not here.
+    /// Reads a component without verifying it. Returns `None` if it is not stored.
     pub(crate) fn read_component(&self, digest: &Digest) -> io::Result<Option<Vec<u8>>> {
-        found(fs::read(self.component_path(digest)))
+        ignore_not_found(fs::read(self.component_path(digest)))
     }
 
-    /// Whether a component is here.
     pub(crate) fn has_component(&self, digest: &Digest) -> io::Result<bool> {
         self.component_path(digest).try_exists()
     }
 
-    /// Keeps compiled code for engines of this fingerprint.
-    pub(crate) fn write_code(&self, fingerprint: u64, label: &Label, code: &[u8]) -> io::Result<()> {
-        let text = postcard::to_stdvec(label).map_err(io::Error::other)?;
-        let length = u32::try_from(text.len()).map_err(io::Error::other)?.to_le_bytes();
+    /// Stores compiled code for engines with this fingerprint.
+    pub(crate) fn write_code(
+        &self,
+        fingerprint: u64,
+        code_metadata: &CodeMetadata,
+        code: &[u8],
+    ) -> io::Result<()> {
+        let encoded = postcard::to_stdvec(code_metadata).map_err(io::Error::other)?;
+        let length = u32::try_from(encoded.len()).map_err(io::Error::other)?.to_le_bytes();
         let sum: [u8; 32] =
-            Sha256::new().chain_update(length).chain_update(&text).chain_update(code).finalize().into();
-        let path = self.code_path(&label.digest, fingerprint);
-        self.write_whole(&path, &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &length, &text, code])
+            Sha256::new().chain_update(length).chain_update(&encoded).chain_update(code).finalize().into();
+        let path = self.code_path(&code_metadata.digest, fingerprint);
+        self.write_atomic(&path, &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &length, &encoded, code])
     }
 
-    /// Compiled code and its label; none if there is none that may be run.
+    /// Reads compiled code and its metadata. Returns `None` unless the file exists and is safe to run.
     pub(crate) fn read_code(
         &self,
         digest: &Digest,
         fingerprint: u64,
-    ) -> io::Result<Option<(Label, Vec<u8>)>> {
-        let Some(mut file) = found(File::open(self.code_path(digest, fingerprint)))? else { return Ok(None) };
-        if !is_own(&file.metadata()?) {
+    ) -> io::Result<Option<(CodeMetadata, Vec<u8>)>> {
+        let Some(mut file) = ignore_not_found(File::open(self.code_path(digest, fingerprint)))? else {
+            return Ok(None);
+        };
+        if !is_owned_by_us(&file.metadata()?) {
             return Ok(None);
         }
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        Ok(decode_code(bytes).filter(|(label, _)| label.digest == *digest))
+        Ok(decode_code(bytes).filter(|(code_metadata, _)| code_metadata.digest == *digest))
     }
 
-    /// Keeps functions of a component for the compilation of others.
+    /// Stores a component's compiled functions for reuse when compiling other components.
     pub(crate) fn write_functions(
         &self,
         fingerprint: u64,
         digest: &Digest,
         functions: &[u8],
     ) -> io::Result<()> {
-        self.write_whole(&self.directory.join(format!("{digest}.{fingerprint:016x}.functions")), &[functions])
+        self.write_atomic(
+            &self.directory.join(format!("{digest}.{fingerprint:016x}.functions")),
+            &[functions],
+        )
     }
 
-    /// The files of functions that the compilation of so large a component reads: the largest of those that may serve
-    /// it, which hold what many components share.
-    pub(crate) fn functions(&self, fingerprint: u64, component_bytes: u64) -> io::Result<Vec<PathBuf>> {
-        let end = format!(".{fingerprint:016x}.functions");
+    /// Selects the function cache files to read when compiling a component of this size. Prefers the largest
+    /// eligible files, because they hold the functions that many components share.
+    pub(crate) fn function_cache_files(
+        &self,
+        fingerprint: u64,
+        component_bytes: u64,
+    ) -> io::Result<Vec<PathBuf>> {
+        let suffix = format!(".{fingerprint:016x}.functions");
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
-            if entry.file_name().to_str().is_some_and(|name| name.ends_with(&end))
-                && let Some(metadata) = found(entry.metadata())?.filter(is_own)
+            if entry.file_name().to_str().is_some_and(|name| name.ends_with(&suffix))
+                && let Some(metadata) = ignore_not_found(entry.metadata())?.filter(is_owned_by_us)
             {
                 files.push((metadata.len(), entry.path()));
             }
         }
-        files.sort_unstable_by(|one, other| other.cmp(one));
-        let mut room = functions::BYTES_MAX;
-        files.retain(|(bytes, _)| *bytes <= component_bytes.saturating_mul(functions::TIMES_MAX));
-        files.retain(|(bytes, _)| room.checked_sub(*bytes).map(|left| room = left).is_some());
-        Ok(files.into_iter().take(functions::FILES_MAX).map(|(_, path)| path).collect())
+        files.sort_unstable_by(|a, b| b.cmp(a));
+        let mut budget = function_cache::BYTES_MAX;
+        files.retain(|(bytes, _)| *bytes <= component_bytes.saturating_mul(function_cache::SIZE_RATIO_MAX));
+        files.retain(|(bytes, _)| budget.checked_sub(*bytes).map(|left| budget = left).is_some());
+        Ok(files.into_iter().take(function_cache::FILES_MAX).map(|(_, path)| path).collect())
     }
 
-    /// The digests of all components.
     pub(crate) fn digests(&self) -> io::Result<Vec<Digest>> {
         let mut digests = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -161,22 +174,22 @@ impl Artifacts {
         Ok(digests)
     }
 
-    /// Notes that a component was uploaded again.
+    /// Records that a component was uploaded again.
     pub(crate) fn touch(&self, digest: &Digest) -> io::Result<()> {
         OpenOptions::new().write(true).open(self.component_path(digest))?.set_modified(SystemTime::now())
     }
 
-    /// The digests of components whose last upload is at least this long ago.
+    /// Returns the components that were last uploaded at least `age` ago.
     pub(crate) fn unused_for(&self, age: Duration) -> io::Result<Vec<Digest>> {
         let mut unused = self.digests()?;
         unused.retain(|digest| is_older(&self.component_path(digest), age));
         Ok(unused)
     }
 
-    /// Removes code that was compiled for other engines, once code for one of these engines is this old.
-    /// Until then somebody may go back to the previous build.
-    pub(crate) fn forget_other_code(&self, fingerprints: &[u64], age: Duration) -> io::Result<()> {
-        let fingerprints: Vec<_> = fingerprints.iter().map(|one| format!("{one:016x}")).collect();
+    /// Deletes code compiled for other engines once the code for one of `fingerprints` is `age` old. Until
+    /// then, an operator may still roll back to the previous build.
+    pub(crate) fn remove_stale_code(&self, fingerprints: &[u64], age: Duration) -> io::Result<()> {
+        let fingerprints: Vec<_> = fingerprints.iter().map(|current| format!("{current:016x}")).collect();
         for entry in fs::read_dir(&self.directory)? {
             let name = entry?.file_name();
             let mut parts = name.to_str().unwrap_or_default().split('.');
@@ -185,22 +198,21 @@ impl Artifacts {
             else {
                 continue;
             };
-            let ours = |one: &String| self.directory.join(format!("{digest}.{one}.native"));
-            let is_replaced = || fingerprints.iter().any(|one| is_older(&ours(one), age));
-            if !fingerprints.iter().any(|one| one == fingerprint) && is_replaced() {
-                found(fs::remove_file(self.directory.join(&name)))?;
+            let current_path = |current: &String| self.directory.join(format!("{digest}.{current}.native"));
+            let is_replaced = || fingerprints.iter().any(|current| is_older(&current_path(current), age));
+            if !fingerprints.iter().any(|current| current == fingerprint) && is_replaced() {
+                ignore_not_found(fs::remove_file(self.directory.join(&name)))?;
             }
         }
         Ok(())
     }
 
-    /// Removes a component and its compiled code.
     pub(crate) fn remove(&self, digest: &Digest) -> io::Result<()> {
         let prefix = format!("{digest}.");
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
             if entry.file_name().to_str().is_some_and(|name| name.starts_with(&prefix)) {
-                found(fs::remove_file(entry.path()))?;
+                ignore_not_found(fs::remove_file(entry.path()))?;
             }
         }
         Ok(())
@@ -214,47 +226,47 @@ impl Artifacts {
         self.directory.join(format!("{digest}.{fingerprint:016x}.native"))
     }
 
-    /// Writes a file whole or not at all.
-    fn write_whole(&self, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-        let number = self.scratch.fetch_add(1, Ordering::Relaxed);
+    /// Writes a file atomically.
+    fn write_atomic(&self, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+        let number = self.temp_counter.fetch_add(1, Ordering::Relaxed);
         let part = self.directory.join(format!("{}-{number}.part", std::process::id()));
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
         let written =
             parts.iter().try_for_each(|bytes| file.write_all(bytes)).and_then(|()| file.sync_data());
-        let kept = written.and_then(|()| fs::rename(&part, path));
-        if kept.is_err() {
-            // The first error counts. What is left of the file is removed at the next start.
+        let result = written.and_then(|()| fs::rename(&part, path));
+        if result.is_err() {
+            // Report the original error. A leftover temporary file is deleted on the next start.
             let _ = fs::remove_file(&part);
         }
-        kept
+        result
     }
 }
 
-/// Removes the permissions of other users. Returns whether every user could have written there.
-fn close(path: &Path, mode: u32) -> io::Result<bool> {
+/// Revokes group and other permissions. Returns whether the path was world-writable.
+fn make_private(path: &Path, mode: u32) -> io::Result<bool> {
     let metadata = fs::metadata(path)?;
-    if !is_own(&metadata) {
-        let what = format!("{} is not owned by the user running this process", path.display());
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, what));
+    if !is_owned_by_us(&metadata) {
+        let message = format!("{} is not owned by the user running this process", path.display());
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
     }
-    if metadata.mode() & OTHERS != 0 {
+    if metadata.mode() & GROUP_AND_OTHER != 0 {
         fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     }
-    Ok(metadata.mode() & ALL_WRITE != 0)
+    Ok(metadata.mode() & WORLD_WRITABLE != 0)
 }
 
-/// Whether a file exists and was last written at least this long ago, by the wall clock. If that was set
-/// back, the file is kept longer.
+/// Returns whether the file exists and was last modified at least `age` ago. This uses the wall clock, so
+/// setting the clock back keeps the file longer.
 fn is_older(path: &Path, age: Duration) -> bool {
     let written = fs::metadata(path).and_then(|metadata| metadata.modified());
-    written.is_ok_and(|written| written.elapsed().is_ok_and(|passed| passed >= age))
+    written.is_ok_and(|written| written.elapsed().is_ok_and(|elapsed| elapsed >= age))
 }
 
-fn is_own(metadata: &fs::Metadata) -> bool {
+fn is_owned_by_us(metadata: &fs::Metadata) -> bool {
     metadata.uid() == rustix::process::geteuid().as_raw()
 }
 
-fn decode_code(mut bytes: Vec<u8>) -> Option<(Label, Vec<u8>)> {
+fn decode_code(mut bytes: Vec<u8>) -> Option<(CodeMetadata, Vec<u8>)> {
     let (magic, rest) = bytes.split_first_chunk::<8>()?;
     let (version, rest) = rest.split_first_chunk::<4>()?;
     let (sum, summed) = rest.split_first_chunk::<32>()?;
@@ -265,13 +277,13 @@ fn decode_code(mut bytes: Vec<u8>) -> Option<(Label, Vec<u8>)> {
         return None;
     }
     let (length, rest) = summed.split_first_chunk::<4>()?;
-    let label_bytes = u32::from_le_bytes(*length) as usize;
-    let label = postcard::from_bytes(rest.get(..label_bytes)?).ok()?;
-    let code = bytes.split_off(CODE_HEADER_BYTES + label_bytes);
-    Some((label, code))
+    let metadata_bytes = u32::from_le_bytes(*length) as usize;
+    let code_metadata = postcard::from_bytes(rest.get(..metadata_bytes)?).ok()?;
+    let code = bytes.split_off(CODE_HEADER_BYTES + metadata_bytes);
+    Some((code_metadata, code))
 }
 
-fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -283,8 +295,8 @@ fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 mod tests {
     use super::*;
 
-    fn label(digest: Digest) -> Label {
-        Label {
+    fn test_metadata(digest: Digest) -> CodeMetadata {
+        CodeMetadata {
             digest,
             world: World::ShardHandler,
             imports: vec!["a".to_owned()],
@@ -294,34 +306,34 @@ mod tests {
     }
 
     #[test]
-    fn code_comes_back_with_its_label_and_only_for_its_engine() {
+    fn code_round_trips_per_engine() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
-        let digest = Digest::of(b"abc");
-        artifacts.write_code(7, &label(digest), b"code").unwrap();
-        assert_eq!(artifacts.read_code(&digest, 7).unwrap(), Some((label(digest), b"code".to_vec())));
+        let digest = Digest::compute(b"abc");
+        artifacts.write_code(7, &test_metadata(digest), b"code").unwrap();
+        assert_eq!(artifacts.read_code(&digest, 7).unwrap(), Some((test_metadata(digest), b"code".to_vec())));
         assert_eq!(artifacts.read_code(&digest, 8).unwrap(), None);
     }
 
     #[test]
-    fn a_small_component_is_not_given_the_functions_of_a_large_one() {
+    fn small_component_skips_large_cache_files() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
         let [small, large] = [(b"small", 10), (b"large", 1_000)].map(|(name, bytes)| {
-            artifacts.write_functions(7, &Digest::of(name), &vec![0; bytes]).unwrap();
-            directory.path().join(format!("{}.{:016x}.functions", Digest::of(name), 7))
+            artifacts.write_functions(7, &Digest::compute(name), &vec![0; bytes]).unwrap();
+            directory.path().join(format!("{}.{:016x}.functions", Digest::compute(name), 7))
         });
-        assert_eq!(artifacts.functions(7, 10).unwrap(), std::slice::from_ref(&small));
-        assert_eq!(artifacts.functions(7, 1_000).unwrap(), [large, small]);
-        assert!(artifacts.functions(8, 1_000).unwrap().is_empty());
+        assert_eq!(artifacts.function_cache_files(7, 10).unwrap(), std::slice::from_ref(&small));
+        assert_eq!(artifacts.function_cache_files(7, 1_000).unwrap(), [large, small]);
+        assert!(artifacts.function_cache_files(8, 1_000).unwrap().is_empty());
     }
 
     #[test]
-    fn code_with_any_bit_flipped_is_not_loaded() {
+    fn corrupt_code_is_not_loaded() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
-        let digest = Digest::of(b"abc");
-        artifacts.write_code(7, &label(digest), b"code").unwrap();
+        let digest = Digest::compute(b"abc");
+        artifacts.write_code(7, &test_metadata(digest), b"code").unwrap();
         let path = artifacts.code_path(&digest, 7);
         let good = fs::read(&path).unwrap();
         for bit in 0..good.len() * 8 {
@@ -335,22 +347,22 @@ mod tests {
     }
 
     #[test]
-    fn code_that_others_could_have_written_is_not_loaded() {
+    fn world_writable_code_is_not_loaded() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
-        let digest = Digest::of(b"abc");
-        artifacts.write_code(7, &label(digest), b"code").unwrap();
+        let digest = Digest::compute(b"abc");
+        artifacts.write_code(7, &test_metadata(digest), b"code").unwrap();
         fs::set_permissions(artifacts.code_path(&digest, 7), fs::Permissions::from_mode(0o666)).unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
         assert_eq!(artifacts.read_code(&digest, 7).unwrap(), None);
     }
 
     #[test]
-    fn what_a_volumes_driver_has_opened_to_its_group_is_closed_and_kept() {
+    fn group_writable_code_is_made_private() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
-        let digest = Digest::of(b"abc");
-        artifacts.write_code(7, &label(digest), b"code").unwrap();
+        let digest = Digest::compute(b"abc");
+        artifacts.write_code(7, &test_metadata(digest), b"code").unwrap();
         let code = artifacts.code_path(&digest, 7);
         fs::set_permissions(&code, fs::Permissions::from_mode(0o660)).unwrap();
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o2770)).unwrap();
@@ -361,12 +373,12 @@ mod tests {
     }
 
     #[test]
-    fn components_are_listed_removed_and_leftovers_swept() {
+    fn lists_removes_and_cleans_temp_files() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
-        let digest = Digest::of(b"abc");
+        let digest = Digest::compute(b"abc");
         artifacts.write_component(&digest, b"abc").unwrap();
-        artifacts.write_code(7, &label(digest), b"code").unwrap();
+        artifacts.write_code(7, &test_metadata(digest), b"code").unwrap();
         fs::write(directory.path().join("1-1.part"), b"").unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
         assert_eq!(artifacts.digests().unwrap(), vec![digest]);
@@ -375,22 +387,22 @@ mod tests {
     }
 
     #[test]
-    fn what_was_uploaded_again_is_young_and_code_of_another_build_goes_once_ours_is_old() {
+    fn expires_unused_components_and_stale_code() {
         let directory = tempfile::tempdir().unwrap();
         let artifacts = Artifacts::open(directory.path()).unwrap();
-        let digests = [b"abc", b"abd"].map(|bytes| Digest::of(bytes));
+        let digests = [b"abc", b"abd"].map(|bytes| Digest::compute(bytes));
         let day = Duration::from_secs(24 * 3600);
         let age =
             |path: PathBuf| File::open(path).unwrap().set_modified(SystemTime::now() - 2 * day).unwrap();
         for digest in &digests {
             artifacts.write_component(digest, b"abc").unwrap();
-            (7..9).for_each(|build| artifacts.write_code(build, &label(*digest), b"code").unwrap());
+            (7..9).for_each(|build| artifacts.write_code(build, &test_metadata(*digest), b"code").unwrap());
             age(artifacts.component_path(digest));
         }
         artifacts.touch(&digests[0]).unwrap();
         assert_eq!(artifacts.unused_for(day).unwrap(), [digests[1]]);
         age(artifacts.code_path(&digests[0], 8));
-        artifacts.forget_other_code(&[8], day).unwrap();
+        artifacts.remove_stale_code(&[8], day).unwrap();
         let left = digests.map(|digest| artifacts.read_code(&digest, 7).unwrap().is_some());
         assert_eq!(left, [false, true]);
         assert!(artifacts.read_code(&digests[0], 8).unwrap().is_some());

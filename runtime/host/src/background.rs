@@ -1,4 +1,4 @@
-//! Threads of lower priority, for calls that compute for long: on a busy machine everything else comes first.
+//! Low-priority threads for CPU-bound calls, so that all other work comes first on a busy machine.
 
 use std::future::poll_fn;
 use std::panic::resume_unwind;
@@ -10,22 +10,23 @@ use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::run_time::Clock;
-use crate::turns::computing_max;
+use crate::cpu_time::CpuClock;
+use crate::scheduler::parallelism;
 
-/// The nice value of the threads. They get a tenth of a processor that others want as well: enough to release
-/// soon what others wait for.
+/// The nice value of the threads. Under contention they get a tenth of a CPU, which is enough to release
+/// promptly anything that other threads are waiting for.
 const NICE: i32 = 10;
 
-/// The threads of this process; none if the system refuses them.
+/// The process-wide background runtime, or `None` if its threads could not be started.
 static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
-    let lower = || {
+    let lower_priority = || {
         if let Err(error) = setpriority_process(None, NICE) {
             tracing::warn!(%error, "failed to lower the thread priority of CPU-bound calls");
         }
     };
     let mut builder = Builder::new_multi_thread();
-    let builder = builder.worker_threads(computing_max()).thread_name("computing").on_thread_start(lower);
+    let builder =
+        builder.worker_threads(parallelism()).thread_name("computing").on_thread_start(lower_priority);
     builder
         .enable_all()
         .build()
@@ -33,26 +34,26 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-/// Runs a call on the threads of its caller while it is brief, and then in the background.
+/// Runs a call on the caller's thread, and moves it to the background threads if it becomes CPU-bound.
 ///
 /// # Cancel safety
 /// Dropping the future drops the call.
 pub(crate) async fn run<T: Send + 'static>(
-    clock: Clock,
+    clock: CpuClock,
     mut call: Pin<Box<impl Future<Output = T> + Send + 'static>>,
 ) -> T {
-    let ended = poll_fn(|context| match call.as_mut().poll(context) {
-        Poll::Ready(ended) => Poll::Ready(Some(ended)),
-        Poll::Pending if clock.is_long() => Poll::Ready(None),
+    let output = poll_fn(|context| match call.as_mut().poll(context) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending if clock.is_cpu_bound() => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     });
-    if let Some(ended) = ended.await {
-        return ended;
+    if let Some(output) = output.await {
+        return output;
     }
     let Some(threads) = &*THREADS else { return call.await };
     match AbortOnDropHandle::new(threads.spawn(call)).await {
-        Ok(ended) => ended,
-        // The threads are never stopped, so it has panicked.
+        Ok(output) => output,
+        // The runtime is never shut down, so the task must have panicked.
         Err(error) => resume_unwind(error.into_panic()),
     }
 }

@@ -1,13 +1,13 @@
-//! Bindings that wasmtime makes from `wit/`: one module a world.
+//! Bindings that wasmtime generates from `wit/`, one module per world.
 
-#![allow(unsafe_code, missing_docs, unreachable_pub, clippy::disallowed_methods, reason = "generated")]
+#![allow(unsafe_code, unreachable_pub, clippy::disallowed_methods, reason = "generated")]
 
 pub(crate) mod shard_handler {
     wasmtime::component::bindgen!({
         path: "../../wit",
-        // The larger of the two worlds: a component imports the parts that it uses.
+        // The larger of the two worlds. A component imports only the parts that it uses.
         world: "shard-handler-keyvalue",
-        // A state that cannot be read ends the call.
+        // A failure to read state aborts the call.
         imports: { "shardloom:shard/store": trappable, "shardloom:shard/timers": trappable, "shardloom:shard/calendar": trappable, "shardloom:shard/messages": trappable, "shardloom:shard/expiry": trappable, "shardloom:shard/erasure": trappable, "shardloom:shard/feed": trappable, "shardloom:shard/questions": async | trappable, "wasi:keyvalue": trappable },
         exports: { default: async },
         with: {

@@ -1,43 +1,43 @@
-//! What an instance holds of `wasi:keyvalue`: open buckets, swaps to come, and the cursors of the call under
-//! way.
+//! Per-instance `wasi:keyvalue` resources: open buckets, pending compare-and-swap operations, and the cursors
+//! of the current call.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use shardloom_objects::call;
-use shardloom_objects::key_layout::Space;
+use shardloom_objects::key_layout::KeySpace;
 use wasmtime::component::{Resource, ResourceTable};
 
 use crate::limits::Limits;
 
-/// Pages whose cursors are kept for a call; with more of them, some are forgotten.
+/// Maximum cursors retained per call. Beyond this, some are evicted.
 const CURSORS_MAX: usize = 1_000;
 
 /// An open bucket.
 #[allow(unreachable_pub, reason = "generated code exports it from modules of its own")]
 #[derive(Debug, Clone)]
-pub struct Bucket(Space);
+pub struct Bucket(KeySpace);
 
-/// The value that a swap expects: the one that a key had at some point of a call.
+/// A pending compare-and-swap. It expects the value that the key had when the resource was created.
 #[allow(unreachable_pub, reason = "generated code exports it from modules of its own")]
 #[derive(Debug)]
 pub struct Cas {
-    pub(crate) space: Space,
+    pub(crate) space: KeySpace,
     pub(crate) key: String,
-    /// The call in which it was noted: a swap never reaches from one call into another.
+    /// The call that created this resource. A swap never succeeds in a later call.
     call: u64,
-    /// The write of that call that produced the value; 0 for none.
+    /// The write in that call that produced the expected value, or 0 if there was none.
     stamp: u64,
 }
 
-/// What the host keeps about an instance's buckets.
+/// The host-side state of an instance's buckets.
 #[derive(Debug)]
 pub(crate) struct Buckets {
     table: ResourceTable,
-    /// Counts the calls.
+    /// The sequence number of the current call.
     call: u64,
-    /// The last keys of this call's pages, by a number derived from the key, so that cursors of two pages
-    /// differ.
+    /// The last key of each page listed in this call, by cursor. A cursor is derived from its key, so
+    /// different pages have different cursors.
     cursors: BTreeMap<u64, String>,
 }
 
@@ -48,20 +48,18 @@ impl Buckets {
         Buckets { table, call: 0, cursors: BTreeMap::new() }
     }
 
-    /// At the start of a call.
-    pub(crate) fn start(&mut self) {
+    pub(crate) fn start_call(&mut self) {
         self.call += 1;
         self.cursors.clear();
     }
 
-    /// Opens the bucket with this name. Any name is valid unless it is too long or there are too many
-    /// buckets.
+    /// Opens a bucket. Fails only if the name is too long or too many buckets are open.
     pub(crate) fn open(&mut self, name: &str) -> Result<Resource<Bucket>, String> {
-        let space = call::bucket(name).map_err(|refused| refused.to_string())?;
+        let space = call::bucket(name).map_err(|rejection| rejection.to_string())?;
         self.table.push(Bucket(space)).map_err(|error| error.to_string())
     }
 
-    pub(crate) fn space(&self, bucket: &Resource<Bucket>) -> wasmtime::Result<Space> {
+    pub(crate) fn space(&self, bucket: &Resource<Bucket>) -> wasmtime::Result<KeySpace> {
         Ok(self.table.get(bucket)?.0.clone())
     }
 
@@ -70,30 +68,36 @@ impl Buckets {
         Ok(())
     }
 
-    /// Notes the current value of a key, by the write that produced it.
-    pub(crate) fn note(&mut self, space: Space, key: String, stamp: u64) -> Result<Resource<Cas>, String> {
+    /// Creates a compare-and-swap resource. `stamp` identifies the write that produced the key's current
+    /// value.
+    pub(crate) fn new_cas(
+        &mut self,
+        space: KeySpace,
+        key: String,
+        stamp: u64,
+    ) -> Result<Resource<Cas>, String> {
         let cas = Cas { space, key, call: self.call, stamp };
         self.table.push(cas).map_err(|error| error.to_string())
     }
 
-    pub(crate) fn noted(&self, cas: &Resource<Cas>) -> wasmtime::Result<&Cas> {
+    pub(crate) fn get_cas(&self, cas: &Resource<Cas>) -> wasmtime::Result<&Cas> {
         Ok(self.table.get(cas)?)
     }
 
-    pub(crate) fn forget(&mut self, cas: Resource<Cas>) -> wasmtime::Result<Cas> {
+    pub(crate) fn take_cas(&mut self, cas: Resource<Cas>) -> wasmtime::Result<Cas> {
         Ok(self.table.delete(cas)?)
     }
 
-    /// Whether the noted value is from this write of this call.
-    pub(crate) fn is_of(&self, cas: &Cas, stamp: u64) -> bool {
+    /// Returns whether `cas` was created in the current call and expects the write `stamp`.
+    pub(crate) fn cas_matches(&self, cas: &Cas, stamp: u64) -> bool {
         (cas.call, cas.stamp) == (self.call, stamp)
     }
 
-    /// A number that stands for a page's last key until the call ends.
-    pub(crate) fn keep_cursor(&mut self, last: &str) -> u64 {
+    /// Returns a cursor that refers to a page's last key until the call ends.
+    pub(crate) fn new_cursor(&mut self, last: &str) -> u64 {
         let mut hasher = DefaultHasher::new();
         last.hash(&mut hasher);
-        // Guests in JavaScript have it as a number of 53 bits.
+        // JavaScript numbers have only 53 bits of precision.
         let cursor = hasher.finish() >> 11;
         if self.cursors.len() >= CURSORS_MAX {
             self.cursors.pop_first();

@@ -1,151 +1,148 @@
-//! One call, as plain data: request, reply, and every way in which it can end.
+//! Plain data types for a call: the request, the reply and the errors.
 
 use shardloom_objects::Write;
-use shardloom_objects::questions::Purpose;
+use shardloom_objects::queries::InvocationKind;
 
 use crate::bindings::shard_handler::exports::shardloom::shard::handler as wit;
-use crate::fields::readable;
+use crate::fields::escapes_to_latin1;
 use crate::limits::Limits;
-use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind, cut};
+use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind, truncate};
 
-/// One call.
+/// The input of a call.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Request {
-    /// The key that picked the shard.
+    /// The key that determined the shard.
     pub key: String,
-    /// Which operation; empty where none was named.
+    /// The operation name, or empty if the caller gave none.
     pub method: String,
-    /// Headers, names in lower case.
+    /// Headers, with lower-case names.
     pub headers: Vec<(String, String)>,
-    /// The caller's bytes.
     pub body: Vec<u8>,
-    /// Fields behind the body, for a component of wasi:http.
+    /// HTTP trailers. Only used by HTTP components.
     pub trailers: Vec<(String, String)>,
-    /// Where it goes, for a component of wasi:http; `method` is HTTP's then.
+    /// The request target, for an HTTP component. If set, `method` is the HTTP method.
     pub http: Option<HttpTarget>,
-    /// Whether it is a question.
-    pub purpose: Purpose,
+    /// Distinguishes calls from queries.
+    pub purpose: InvocationKind,
 }
 
-/// What an HTTP request asks for.
+/// The target of an HTTP request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpTarget {
-    /// Whether the caller came by TLS.
+    /// Whether the caller connected over TLS.
     pub tls: bool,
-    /// The host, and the port if there is one, that the caller meant.
+    /// The host and optional port that the caller addressed.
     pub authority: String,
-    /// Path and query as the component is to see them.
+    /// The path and query string to present to the component.
     pub path_and_query: String,
 }
 
-/// What the guest answered.
+/// The guest's reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// The status of HTTP; 200 from a handler.
+    /// The HTTP status. Always 200 for a shard handler.
     pub status: u16,
-    /// Headers for the caller; as the guest gave them, unchecked.
+    /// Response headers as returned by the guest, not validated.
     pub headers: Vec<(String, String)>,
-    /// Bytes for the caller.
     pub body: Vec<u8>,
-    /// Fields behind them, from a component of wasi:http.
+    /// HTTP trailers. Only set by HTTP components.
     pub trailers: Vec<(String, String)>,
 }
 
-/// A refusal by the guest, in its own words; the instance stays usable.
+/// An error returned by the guest, with the guest's own message. The instance remains usable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// It is about something that does not exist.
+    /// The request refers to something that does not exist.
     #[error("not found: {0}")]
     NotFound(String),
-    /// It contradicts the state.
+    /// The request conflicts with the current state.
     #[error("conflict: {0}")]
     Conflict(String),
-    /// Anything else.
+    /// Any other error.
     #[error("failed: {0}")]
     Failed(String),
 }
 
-/// Why a call has no reply. After anything but a failure the instance is dead.
+/// The reason why a call has no reply. The instance is dead afterwards, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The guest refused; the instance lives.
+    /// The guest returned an error. The instance remains usable.
     #[error(transparent)]
     Failure(#[from] Failure),
-    /// A component of wasi:http has ended without a whole response; the instance may live.
+    /// An HTTP component finished without a complete response. The instance may remain usable.
     #[error("{0}")]
     NoResponse(String),
     /// The guest trapped.
     #[error("the guest trapped: {}", .0.reason)]
     Trap(GuestTrap),
-    /// The guest went over one of its limits.
+    /// The guest exceeded one of its limits.
     #[error("the guest exceeded a limit: {0}")]
     Limit(LimitHit),
     /// The guest ran too long.
     #[error("the guest timed out: {0}")]
     Timeout(TimeoutKind),
-    /// The host failed under the guest: a fault of this node, or of wasmtime.
+    /// An internal error in this node or in wasmtime.
     #[error("internal error while running the guest: {0}")]
     Host(String),
-    /// The instance was dead before the call, so the guest did not run: a new instance is needed.
+    /// The instance was already dead, so the guest did not run. The caller needs a new instance.
     #[error("the instance has been terminated")]
     Dead,
 }
 
-/// How a call ended, and what it leaves.
+/// The result of a call and its writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CallEnd {
-    /// The guest's reply, or why there is none.
+pub struct CallOutput {
     pub result: Result<Reply, CallError>,
-    /// What the call changes in the state, sorted by key, each key once; empty unless there is a reply.
+    /// The call's writes, sorted by key and deduplicated. Empty unless there is a reply.
     pub writes: Vec<Write>,
 }
 
-/// The status of every reply of a handler.
+/// The status of every shard handler reply.
 const STATUS_OK: u16 = 200;
 
-/// From here on a status says that the component failed.
+/// The lowest status that indicates a failure of the component.
 const STATUS_FAILED_MIN: u16 = 500;
 
 impl Reply {
-    /// Whether what the call wrote is to be kept.
-    pub(crate) fn keeps_writes(&self) -> bool {
+    /// Returns whether the call's writes should be committed.
+    pub(crate) fn should_commit(&self) -> bool {
         self.status < STATUS_FAILED_MIN && !self.grpc_failed()
     }
 
-    /// Whether a call of gRPC has failed, whose status of HTTP is 200 all the same. It says so behind the body, or before if
-    /// there is none.
+    /// Returns whether this is a failed gRPC call, which still has HTTP status 200. The gRPC status is in the
+    /// trailers, or in the headers if there is no body.
     fn grpc_failed(&self) -> bool {
         let mut fields = self.headers.iter().chain(&self.trailers);
         fields.any(|(name, value)| name == GRPC_STATUS && value != GRPC_OK)
     }
 }
 
-/// The field in which gRPC says how a call has ended.
+/// The header or trailer that carries the gRPC status.
 const GRPC_STATUS: &str = "grpc-status";
 
-/// Its value for a call that has not failed.
+/// The gRPC status of a successful call.
 const GRPC_OK: &str = "0";
 
-/// The result of a guest that has run to its end, and whether its instance may be called again.
-pub(crate) struct Ended {
+/// The result of a guest that ran to completion, and whether its instance can be called again.
+pub(crate) struct GuestOutcome {
     pub(crate) result: Result<Reply, CallError>,
     pub(crate) usable: bool,
 }
 
-/// How large a reply may be.
+/// Size limits for a reply.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ReplyBounds {
+pub(crate) struct ReplyLimits {
     pub(crate) reply_bytes: u64,
     headers: u32,
     header_bytes: u32,
 }
 
-impl ReplyBounds {
-    pub(crate) fn new(limits: &Limits) -> ReplyBounds {
-        ReplyBounds {
+impl ReplyLimits {
+    pub(crate) fn new(limits: &Limits) -> ReplyLimits {
+        ReplyLimits {
             reply_bytes: limits.reply_bytes,
             headers: limits.reply_headers,
             header_bytes: limits.reply_header_bytes,
@@ -181,7 +178,7 @@ impl From<StopReason> for CallError {
 impl From<Request> for wit::Request {
     fn from(request: Request) -> wit::Request {
         let Request { key, method, headers, body, .. } = request;
-        let headers = headers.into_iter().map(|(name, value)| (name, readable(value))).collect();
+        let headers = headers.into_iter().map(|(name, value)| (name, escapes_to_latin1(value))).collect();
         wit::Request { key, method, headers, body }
     }
 }
@@ -195,10 +192,10 @@ impl From<wit::Reply> for Reply {
 impl From<wit::Failure> for Failure {
     fn from(failure: wit::Failure) -> Failure {
         match failure {
-            wit::Failure::Invalid(text) => Failure::Invalid(cut(text)),
-            wit::Failure::NotFound(text) => Failure::NotFound(cut(text)),
-            wit::Failure::Conflict(text) => Failure::Conflict(cut(text)),
-            wit::Failure::Failed(text) => Failure::Failed(cut(text)),
+            wit::Failure::Invalid(text) => Failure::Invalid(truncate(text)),
+            wit::Failure::NotFound(text) => Failure::NotFound(truncate(text)),
+            wit::Failure::Conflict(text) => Failure::Conflict(truncate(text)),
+            wit::Failure::Failed(text) => Failure::Failed(truncate(text)),
         }
     }
 }

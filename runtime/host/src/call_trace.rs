@@ -1,39 +1,36 @@
-//! The trace of a call, as far as its guest adds to it.
+//! The spans that a guest adds to the trace of its call.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Spans that one call may add; more are dropped.
+/// Maximum spans per call. Further spans are dropped.
 const SPANS_MAX: u32 = 128;
 
-/// A part of a call, as its guest has seen it.
+/// A span recorded by a guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GuestSpan {
-    /// The call's own `traceparent`.
+    /// The `traceparent` of the call.
     pub traceparent: String,
-    /// Its id: 16 hexadecimal digits.
+    /// The span ID, as 16 hexadecimal digits.
     pub id: String,
-    /// The id of the span that it is a part of.
+    /// The ID of the parent span.
     pub parent: String,
-    /// Its name.
     pub name: String,
-    /// When it began and ended, by the guest's clock.
+    /// The start and end times, by the guest's clock.
     pub time: (SystemTime, SystemTime),
-    /// What the guest says of it.
     pub attributes: Vec<(String, String)>,
-    /// Why it has failed, if it has.
+    /// The error message, if the span failed.
     pub error: Option<String>,
 }
 
-/// Where guests' spans go. By default nowhere.
+/// The destination for guest spans. The default discards them.
 #[derive(Clone, Default)]
 pub struct SpanSink(pub(crate) Option<Arc<dyn Fn(GuestSpan) + Send + Sync>>);
 
 impl SpanSink {
-    /// Gives each to this function.
-    pub fn new(take: impl Fn(GuestSpan) + Send + Sync + 'static) -> SpanSink {
-        SpanSink(Some(Arc::new(take)))
+    pub fn new(sink: impl Fn(GuestSpan) + Send + Sync + 'static) -> SpanSink {
+        SpanSink(Some(Arc::new(sink)))
     }
 }
 
@@ -43,17 +40,16 @@ impl fmt::Debug for SpanSink {
     }
 }
 
-/// To whose trace a call belongs, and how many spans its guest may still add.
+/// The trace that a call belongs to, and the number of spans that its guest may still add.
 #[derive(Debug, Default)]
 pub(crate) struct CallTrace {
     pub(crate) traceparent: Option<String>,
-    pub(crate) left: u32,
+    pub(crate) spans_left: u32,
 }
 
 impl CallTrace {
-    /// That of a call with these headers.
-    pub(crate) fn of(headers: &[(String, String)]) -> CallTrace {
+    pub(crate) fn from_headers(headers: &[(String, String)]) -> CallTrace {
         let traceparent = headers.iter().find(|(name, _)| name == "traceparent").map(|(_, value)| value);
-        CallTrace { traceparent: traceparent.cloned(), left: SPANS_MAX }
+        CallTrace { traceparent: traceparent.cloned(), spans_left: SPANS_MAX }
     }
 }

@@ -1,4 +1,4 @@
-//! The clock that a guest reads, by which it sets timers, and has values expire.
+//! The wall clock that guests read. It also determines timer due times and TTLs.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,28 +6,28 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use wasmtime_wasi::HostWallClock;
 
-/// What time it is for a guest.
+/// A guest's wall clock.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> Duration + Send + Sync>);
 
 impl Clock {
-    /// A clock that shows the time since 1970 as the function says.
+    /// Creates a clock from a function that returns the time since the Unix epoch.
     pub fn new(now: impl Fn() -> Duration + Send + Sync + 'static) -> Clock {
         Clock(Arc::new(now))
     }
 
-    /// What it shows.
-    pub fn since_1970(&self) -> Duration {
+    /// Returns the time since the Unix epoch.
+    pub fn unix_time(&self) -> Duration {
         (self.0)()
     }
 
-    /// The same in milliseconds.
+    /// Returns the milliseconds since the Unix epoch.
     pub fn now(&self) -> u64 {
-        self.since_1970().as_millis() as u64
+        self.unix_time().as_millis() as u64
     }
 }
 
-/// The machine's own.
+/// The system clock.
 impl Default for Clock {
     fn default() -> Clock {
         Clock::new(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
@@ -40,7 +40,7 @@ impl HostWallClock for Clock {
     }
 
     fn now(&self) -> Duration {
-        self.since_1970()
+        self.unix_time()
     }
 }
 

@@ -1,12 +1,11 @@
-//! The compile child: reads a component from its standard input, writes compiled code to its standard output.
+//! The compiler process. It reads a component from stdin and writes the compiled code to stdout.
 //!
-//! Everything that parses a stranger's bytes happens here, in a process with bounds on address space and
-//! processor time that it sets itself before it reads them. The parent (`compile`) bounds the time on the
-//! clock and the output.
+//! Untrusted components are compiled only here. The process sets its own address space and CPU time limits
+//! before it reads the component. The parent (`compile`) limits wall time and output size.
 //!
 //! ```text
 //! in:  length (4 bytes, little endian) | CompileJob (postcard) | component
-//! out: length (4 bytes, little endian) | CompileAnswer (postcard) | compiled code | functions that were not known
+//! out: length (4 bytes, little endian) | CompileResponse (postcard) | code | new cached functions
 //! ```
 
 use std::io::{self, Read, Write};
@@ -19,27 +18,27 @@ use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::EngineKind;
-use crate::functions::Functions;
+use crate::function_cache::FunctionCache;
 use crate::outline::outline;
-use crate::refusal::Refusal;
+use crate::rejection::ComponentRejection;
 use crate::world::World;
 
-/// What the child is told before the component's bytes.
+/// The header that the child receives before the component.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CompileJob {
     pub(crate) memory_bytes: u64,
     pub(crate) cpu_s: u64,
     pub(crate) component_bytes: u64,
-    /// Files of functions that are compiled already.
+    /// Function cache files to reuse.
     pub(crate) functions: Vec<PathBuf>,
 }
 
-/// What the child says before the compiled code.
-pub(crate) type CompileAnswer = Result<Compiled, Refusal>;
+/// The header that the child sends before the compiled code.
+pub(crate) type CompileResponse = Result<CompiledInfo, ComponentRejection>;
 
-/// A component that compiled.
+/// Describes a successfully compiled component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Compiled {
+pub(crate) struct CompiledInfo {
     pub(crate) world: World,
     pub(crate) engine: EngineKind,
     pub(crate) imports: Vec<String>,
@@ -47,30 +46,32 @@ pub(crate) struct Compiled {
     pub(crate) functions_bytes: u64,
 }
 
-/// What a component has become.
+/// The result of compiling a component.
 #[derive(Debug, Clone)]
-pub(crate) struct Output {
-    pub(crate) compiled: Compiled,
+pub(crate) struct CompileOutput {
+    pub(crate) info: CompiledInfo,
     pub(crate) code: Bytes,
-    /// Functions that were not known, for [`Functions::read`]; may be empty.
+    /// Newly compiled functions, in the format that [`FunctionCache::read`] expects. May be empty.
     pub(crate) functions: Bytes,
 }
 
-/// Bytes of a job or an answer; import names make up most of it.
+/// Maximum size of a job or response header. Import names make up most of it.
 pub(crate) const MESSAGE_BYTES_MAX: u32 = 1 << 20;
 
-/// The niceness of the child, so that everything else on the machine comes first.
+/// The nice value of the child, so that all other work on the machine comes first.
 const NICENESS: i32 = 10;
 
-/// The child writes no files. Only in the build that `cargo xtask package` trains it writes what it has counted.
+/// The child writes no files, except in the training build of `cargo xtask package`, where it writes its
+/// profile counters.
 const FILE_BYTES_MAX: u64 = if option_env!("SHARDLOOM_TRAINING").is_some() { 1 << 30 } else { 0 };
 
-/// Runs the compile child to its end; for the `main` of the program that [`Compiler`](crate::Compiler) names.
+/// Runs the compiler process to completion. Call this from the `main` of the program that
+/// [`Compiler`](crate::Compiler) refers to.
 pub fn compile_child_main() -> ExitCode {
     match serve(&mut io::stdin().lock(), &mut io::stdout().lock()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // The parent reads it; if even that fails there is nobody left to tell.
+            // The parent reads stderr. If this write fails, there is nowhere else to report the error.
             let _ = writeln!(io::stderr(), "compiler process: {error}");
             ExitCode::FAILURE
         }
@@ -79,68 +80,71 @@ pub fn compile_child_main() -> ExitCode {
 
 fn serve(input: &mut impl Read, output: &mut impl Write) -> io::Result<()> {
     let job: CompileJob = read_message(input)?;
-    bound_this_process(&job)?;
+    apply_process_limits(&job)?;
     let mut component = Vec::new();
     input.take(job.component_bytes).read_to_end(&mut component)?;
-    let (answer, code, functions) = match compile(&component, &job.functions)? {
-        Ok(output) => (Ok(output.compiled), output.code, output.functions),
-        Err(refusal) => (Err(refusal), Bytes::new(), Bytes::new()),
+    let (response, code, functions) = match compile(&component, &job.functions)? {
+        Ok(output) => (Ok(output.info), output.code, output.functions),
+        Err(rejection) => (Err(rejection), Bytes::new(), Bytes::new()),
     };
-    output.write_all(&encode_message::<CompileAnswer>(&answer)?)?;
+    output.write_all(&encode_message::<CompileResponse>(&response)?)?;
     output.write_all(&code)?;
     output.write_all(&functions)?;
     output.flush()
 }
 
-fn bound_this_process(job: &CompileJob) -> io::Result<()> {
-    // If the machine runs out of memory, the kernel is to end this process, not the node that started it. It
-    // does no harm if this cannot be set.
+fn apply_process_limits(job: &CompileJob) -> io::Result<()> {
+    // If the machine runs out of memory, the kernel should kill this process instead of the node. A failure
+    // to set this is harmless.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let bounds = [
+    let limits = [
         (Resource::As, job.memory_bytes, job.memory_bytes),
-        // At its second bound a process is ended as if memory had run out.
+        // At the hard limit the process is killed, which would look like running out of memory.
         (Resource::Cpu, job.cpu_s, job.cpu_s + 1),
         (Resource::Core, 0, 0),
         (Resource::Fsize, FILE_BYTES_MAX, FILE_BYTES_MAX),
     ];
-    for (resource, bound, maximum) in bounds {
-        setrlimit(resource, Rlimit { current: Some(bound), maximum: Some(maximum) })?;
+    for (resource, soft, hard) in limits {
+        setrlimit(resource, Rlimit { current: Some(soft), maximum: Some(hard) })?;
     }
     nice(NICENESS)?;
     Ok(())
 }
 
-fn compile(component: &[u8], known: &[PathBuf]) -> io::Result<Result<Output, Refusal>> {
+fn compile(
+    component: &[u8],
+    cache_files: &[PathBuf],
+) -> io::Result<Result<CompileOutput, ComponentRejection>> {
     let outline = match outline(component) {
         Ok(outline) => outline,
-        Err(refusal) => return Ok(Err(refusal)),
+        Err(rejection) => return Ok(Err(rejection)),
     };
-    let functions = Arc::new(Functions::read(known));
+    let functions = Arc::new(FunctionCache::read(cache_files));
     let compile_for = |kind: EngineKind| {
-        let engine = kind.open_compiler(Arc::clone(&functions)).map_err(io::Error::other)?;
+        let engine = kind.new_compiler_engine(Arc::clone(&functions)).map_err(io::Error::other)?;
         io::Result::Ok(engine.precompile_component(component).map(|code| (kind, code)))
     };
     let compiled = match EngineKind::faster_for(&outline).map(compile_for).transpose()? {
         Some(Ok(compiled)) => Ok(compiled),
-        Some(Err(_)) | None => compile_for(EngineKind::of(outline.world))?,
+        Some(Err(_)) | None => compile_for(EngineKind::for_world(outline.world))?,
     };
     Ok(match compiled {
         Ok((engine, code)) => {
             let functions = functions.take_new();
-            let compiled = Compiled {
+            let compiled = CompiledInfo {
                 world: outline.world,
                 engine,
                 imports: outline.imports,
                 code_bytes: code.len() as u64,
                 functions_bytes: functions.len() as u64,
             };
-            Ok(Output { compiled, code: code.into(), functions: functions.into() })
+            Ok(CompileOutput { info: compiled, code: code.into(), functions: functions.into() })
         }
-        Err(error) => Err(Refusal::Invalid(format!("{error:#}"))),
+        Err(error) => Err(ComponentRejection::Invalid(format!("{error:#}"))),
     })
 }
 
-/// A message with its length before it.
+/// Encodes a message with a length prefix.
 pub(crate) fn encode_message<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let body = postcard::to_stdvec(message).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).ok().filter(|length| *length <= MESSAGE_BYTES_MAX);

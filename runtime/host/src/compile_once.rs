@@ -1,35 +1,37 @@
-//! Several hosts in one process, as `shardloom dev` has them, compile a component once: who comes second waits for the code of the first.
+//! Deduplicates concurrent compilations of a component across the hosts in one process, as in
+//! `shardloom dev`. Later callers wait for the first caller's result.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 
 use tokio::sync::OnceCell;
 
-use crate::compile_child::Output;
+use crate::compile_child::CompileOutput;
 use crate::digest::Digest;
-use crate::options::{CompileBounds, Compiler};
+use crate::options::{CompileLimits, Compiler};
 
-/// What a component has become.
-pub(crate) type Code = Arc<Output>;
+pub(crate) type SharedOutput = Arc<CompileOutput>;
 
-/// What decides what comes out.
-pub(crate) type Job = (Digest, Compiler, CompileBounds);
+/// The inputs that determine the result of a compilation.
+pub(crate) type CompileKey = (Digest, Compiler, CompileLimits);
 
-/// Components that somebody compiles or waits for. What nobody holds is forgotten.
-static UNDER_WAY: LazyLock<Mutex<HashMap<Job, Weak<OnceCell<Code>>>>> = LazyLock::new(Mutex::default);
+/// Compilations that are running or being awaited. An entry is removed once it has no callers.
+static IN_FLIGHT: LazyLock<Mutex<HashMap<CompileKey, Weak<OnceCell<SharedOutput>>>>> =
+    LazyLock::new(Mutex::default);
 
-/// The code of a component, by the first who asks; if that one fails or gives up, by the next.
-///
-/// # Errors
-/// Those of compiling it.
-pub(crate) async fn once<E>(job: Job, compile: impl Future<Output = Result<Code, E>>) -> Result<Code, E> {
+/// Runs `compile` unless the same compilation is already in flight, in which case it waits for that result.
+/// If the running compilation fails or is cancelled, the next waiter runs its own.
+pub(crate) async fn deduplicate<E>(
+    job: CompileKey,
+    compile: impl Future<Output = Result<SharedOutput, E>>,
+) -> Result<SharedOutput, E> {
     let cell = {
-        let mut under_way = UNDER_WAY.lock().unwrap_or_else(PoisonError::into_inner);
-        under_way.retain(|_, cell| cell.strong_count() > 0);
-        let shared = under_way.get(&job).and_then(Weak::upgrade);
+        let mut in_flight = IN_FLIGHT.lock().unwrap_or_else(PoisonError::into_inner);
+        in_flight.retain(|_, cell| cell.strong_count() > 0);
+        let shared = in_flight.get(&job).and_then(Weak::upgrade);
         shared.unwrap_or_else(|| {
             let cell = Arc::default();
-            under_way.insert(job, Arc::downgrade(&cell));
+            in_flight.insert(job, Arc::downgrade(&cell));
             cell
         })
     };
@@ -45,33 +47,33 @@ mod tests {
     use tokio::time::{Duration, sleep};
 
     use super::*;
-    use crate::compile_child::Compiled;
+    use crate::compile_child::CompiledInfo;
     use crate::engine::EngineKind;
     use crate::world::World;
 
     #[tokio::test]
-    async fn who_comes_while_a_component_is_compiled_gets_its_code_and_goes_on_if_that_fails() {
+    async fn waiters_share_result_or_take_over() {
         let compiler = Compiler { executable: PathBuf::from("/nowhere"), arguments: Vec::new() };
-        let job = || (Digest::of(b"once"), compiler.clone(), CompileBounds::default());
-        let tries = AtomicU32::new(0);
-        let ask = || {
-            once(job(), async {
-                let number = tries.fetch_add(1, Ordering::Relaxed);
+        let job = || (Digest::compute(b"once"), compiler.clone(), CompileLimits::default());
+        let attempts = AtomicU32::new(0);
+        let compile = || {
+            deduplicate(job(), async {
+                let number = attempts.fetch_add(1, Ordering::Relaxed);
                 sleep(Duration::from_millis(50)).await;
-                let compiled = Compiled {
+                let compiled = CompiledInfo {
                     world: World::ShardHandler,
                     engine: EngineKind::Handler,
                     imports: Vec::new(),
                     code_bytes: 0,
                     functions_bytes: 0,
                 };
-                let output = Output { compiled, code: Bytes::new(), functions: Bytes::new() };
+                let output = CompileOutput { info: compiled, code: Bytes::new(), functions: Bytes::new() };
                 if number == 0 { Err("the first one fails") } else { Ok(Arc::new(output)) }
             })
         };
-        let (first, second, third) = tokio::join!(ask(), ask(), ask());
+        let (first, second, third) = tokio::join!(compile(), compile(), compile());
         assert!(first.is_err());
         assert!(Arc::ptr_eq(&second.unwrap(), &third.unwrap()));
-        assert_eq!(tries.load(Ordering::Relaxed), 2);
+        assert_eq!(attempts.load(Ordering::Relaxed), 2);
     }
 }

@@ -1,4 +1,4 @@
-//! The name of a component: the SHA-256 of its bytes.
+//! The identifier of a component: the SHA-256 of its bytes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,11 +6,11 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
-/// The SHA-256 of a component's bytes; reads as 64 lower-case hexadecimal digits.
+/// The SHA-256 of a component's bytes. It is displayed as 64 lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub [u8; 32]);
 
-/// The text is not the 64 hexadecimal digits of a SHA-256.
+/// The error for text that is not 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid SHA-256 digest {text:?}: expected 64 hexadecimal digits")]
 pub struct ParseDigestError {
@@ -18,8 +18,8 @@ pub struct ParseDigestError {
 }
 
 impl Digest {
-    /// Digests the bytes.
-    pub fn of(bytes: &[u8]) -> Digest {
+    /// Computes the digest of `bytes`.
+    pub fn compute(bytes: &[u8]) -> Digest {
         Digest(Sha256::digest(bytes).into())
     }
 }
@@ -78,8 +78,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digest_reads_as_hex_and_back() {
-        let digest = Digest::of(b"");
+    fn hex_round_trip() {
+        let digest = Digest::compute(b"");
         assert_eq!(digest.to_string(), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
         assert_eq!(digest.to_string().parse(), Ok(digest));
         for bad in ["", "e3", &"g".repeat(64), &"a".repeat(65), &"é".repeat(32)] {

@@ -1,11 +1,12 @@
-//! The engines: two for handlers, which yield by the clock, and one for pure components, which run with fuel.
+//! The wasmtime engines: two for handlers, which yield on clock ticks, and one for pure components, which are
+//! metered by fuel.
 //!
-//! All allocate instances on demand. wasmtime's pool would make a new instance cheaper, but not a warm call,
-//! and instances are kept warm. It would also reserve address space for the largest possible number of
-//! instances per engine, so that many nodes would not fit into one process.
+//! All engines allocate instances on demand. wasmtime's pooling allocator would speed up instantiation but
+//! not warm calls, and instances are kept warm. It would also reserve address space for the maximum number of
+//! instances per engine, so one process could not hold many nodes.
 //!
-//! Compiled code works only with the engine that it was compiled for. So the compile child creates the same
-//! engine, and the engine's fingerprint is part of the name of cached code.
+//! Compiled code only works with the engine that it was compiled for. The compiler process therefore creates
+//! an identical engine, and the engine's fingerprint is part of the cached code's file name.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -13,54 +14,55 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use wasmtime::{Config, Engine, OptLevel};
 
-use crate::functions::Functions;
+use crate::function_cache::FunctionCache;
 use crate::outline::Outline;
-use crate::world::{World, has_wasi_0_3};
+use crate::world::{World, imports_wasi_0_3};
 
-/// Bytes of a fiber's stack beyond what the guest itself may use: for the host functions that it calls.
+/// Extra fiber stack, beyond the guest's own limit, for the host functions that the guest calls.
 const HOST_STACK_BYTES: usize = 256 << 10;
 
-/// Bytes of stack of a pure component. It runs on its caller's stack, and a tokio worker has 2 MiB.
+/// The stack limit of a pure component. It runs on its caller's stack, and a tokio worker has 2 MiB.
 const PURE_STACK_BYTES: usize = 256 << 10;
 
-/// Which engine a component is for.
+/// The engine that a component is compiled for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum EngineKind {
-    /// Runs on fibers, interrupted by the clock.
+    /// Runs guests on fibers and interrupts them on clock ticks.
     #[default]
     Handler,
-    /// The same without asynchronous functions, so that a call needs none of wasmtime's tasks and queues.
+    /// Like `Handler`, but without async functions, so calls avoid wasmtime's tasks and queues.
     SyncHandler,
-    /// Runs with fuel, and answers the same on every machine.
+    /// Meters guests by fuel, and gives identical results on every machine.
     Pure,
 }
 
 impl EngineKind {
-    /// In the order of their numbers.
+    /// All kinds, in discriminant order.
     pub(crate) const ALL: [EngineKind; 3] = [EngineKind::Handler, EngineKind::SyncHandler, EngineKind::Pure];
 
-    /// The engine that takes every component of a world.
-    pub(crate) fn of(world: World) -> EngineKind {
+    /// Returns the engine that supports every component of `world`.
+    pub(crate) fn for_world(world: World) -> EngineKind {
         match world {
             World::ShardHandler | World::HttpHandler => EngineKind::Handler,
             World::ShardFunction | World::ShardWeigher => EngineKind::Pure,
         }
     }
 
-    /// A faster one to try first; it refuses a component that has asynchronous functions.
+    /// Returns a faster engine to try first, if one applies. That engine rejects components with async
+    /// functions.
     pub(crate) fn faster_for(outline: &Outline) -> Option<EngineKind> {
-        let fits = outline.world == World::ShardHandler && !has_wasi_0_3(&outline.imports);
+        let fits = outline.world == World::ShardHandler && !imports_wasi_0_3(&outline.imports);
         fits.then_some(EngineKind::SyncHandler)
     }
 
-    /// Makes the engine; `stack_bytes` is for handlers and does not change compiled code.
-    pub(crate) fn open(self, stack_bytes: usize) -> wasmtime::Result<Engine> {
+    /// Creates the engine. `stack_bytes` applies to handlers and does not affect compiled code.
+    pub(crate) fn new_engine(self, stack_bytes: usize) -> wasmtime::Result<Engine> {
         Engine::new(&self.config(stack_bytes))
     }
 
-    /// Makes one that compiles the same code, without functions that are compiled already.
-    pub(crate) fn open_compiler(self, functions: Arc<Functions>) -> wasmtime::Result<Engine> {
-        /// It does not change the code.
+    /// Creates an engine that produces the same code, but reuses the functions in the cache.
+    pub(crate) fn new_compiler_engine(self, functions: Arc<FunctionCache>) -> wasmtime::Result<Engine> {
+        /// Arbitrary, because it does not affect compiled code.
         const STACK_BYTES: usize = 512 << 10;
         let mut config = self.config(STACK_BYTES);
         config.enable_incremental_compilation(functions)?;
@@ -70,9 +72,9 @@ impl EngineKind {
     fn config(self, stack_bytes: usize) -> Config {
         let mut config = Config::new();
         config.wasm_component_model(true);
-        // The same bits on every machine.
+        // Produce identical results on every machine.
         config.relaxed_simd_deterministic(true);
-        // Frames are named by the name section only, so debug information of a hostile guest is not parsed
+        // Take frame names only from the name section, so that untrusted debug information is never parsed
         // here.
         config.wasm_backtrace_details(wasmtime::WasmBacktraceDetails::Disable);
         config.cranelift_opt_level(OptLevel::Speed);
@@ -80,7 +82,7 @@ impl EngineKind {
             EngineKind::Handler | EngineKind::SyncHandler => {
                 config.epoch_interruption(true);
                 if self == EngineKind::Handler {
-                    // What WASI 0.3 needs.
+                    // Required by WASI 0.3.
                     config.wasm_component_model_async(true);
                 } else {
                     config.concurrency_support(false);
@@ -99,7 +101,7 @@ impl EngineKind {
     }
 }
 
-/// A summary of what compiled code depends on: wasmtime's version, its settings, and the processor's
+/// Returns a hash of everything that compiled code depends on: the wasmtime version, its settings and the CPU
 /// features.
 pub(crate) fn fingerprint(engine: &Engine) -> u64 {
     let mut hasher = DefaultHasher::new();

@@ -1,122 +1,118 @@
-//! What the host keeps with a handler's instance, and the imports that need nothing else.
+//! The host-side state of a handler instance, and the imports that need only that state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_objects::StateError;
-use shardloom_objects::questions::Purpose;
+use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use wasmtime_wasi::{WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
 use crate::bindings::shard_handler as wit;
-use crate::bounds::Bounds;
 use crate::buckets::Buckets;
 use crate::call::Request;
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
+use crate::cpu_time::TimeLimiter;
+use crate::gateway::ObjectGateway;
+use crate::limiter::StoreLimiter;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
-use crate::others::Others;
-use crate::outgoing::{Hooks, Outgoing};
+use crate::outgoing::{HttpHooks, OutgoingHttp};
 use crate::recipients::Recipients;
-use crate::run_time::RunTime;
-use crate::stage::Stage;
 use crate::stop::StopReason;
-use crate::wasi::Wasi;
+use crate::transaction_slot::TransactionSlot;
+use crate::wasi::WasiState;
 use wit::shardloom::shard::shard_info;
 use wit::wasi::config::store as config;
 use wit::wasi::logging::logging;
 
-/// Where an instance runs, and as what: `shard-info` tells the guest.
+/// The shard, node and workload that an instance runs for. The guest reads this through `shard-info`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
-    /// The shard whose requests the instance gets.
+pub struct InstanceInfo {
+    /// The shard that the instance serves.
     pub shard: ShardId,
-    /// How many shards the cluster has.
+    /// The number of shards in the cluster.
     pub shard_count: u32,
     /// The epoch under which the node owns the shard.
     pub epoch: Epoch,
-    /// The node.
     pub node: NodeId,
     /// The workload's name.
     pub workload: Arc<str>,
-    /// The workload's version.
     pub version: u64,
 }
 
-/// The state of one workload's store.
+/// The data in a workload's wasmtime store.
 pub(crate) struct Guest {
-    pub(crate) place: Place,
+    pub(crate) info: InstanceInfo,
     pub(crate) config: Arc<BTreeMap<String, String>>,
     pub(crate) log: InstanceLog,
-    pub(crate) bounds: Bounds,
-    pub(crate) run_time: RunTime,
-    /// The state as the call under way sees it.
-    pub(crate) stage: Stage,
+    pub(crate) limiter: StoreLimiter,
+    pub(crate) time_limiter: TimeLimiter,
+    /// The transaction of the current call.
+    pub(crate) transaction: TransactionSlot,
     pub(crate) buckets: Buckets,
-    /// The key of the call under way: its timers are within reach.
+    /// The key of the current call. The guest can access this key's timers.
     pub(crate) key: String,
-    /// Whether that call is a question.
-    pub(crate) purpose: Purpose,
-    /// Whom it asks, and who gets its hints.
-    pub(crate) others: Option<Arc<dyn Others>>,
-    /// By what its timers are due.
+    /// Whether the current call is a query.
+    pub(crate) purpose: InvocationKind,
+    /// The destination of queries and ephemeral events.
+    pub(crate) gateway: Option<Arc<dyn ObjectGateway>>,
+    /// The clock for timer due times.
     pub(crate) clock: Clock,
-    /// Whom it may send messages to.
+    /// The workloads that the guest may send messages to.
     pub(crate) recipients: Recipients,
-    /// Whether a send or a query of the current call failed for a reason that may pass.
+    /// Whether a send or query in the current call failed with a transient error.
     pub(crate) saw_transient_error: bool,
-    /// Where the spans go that it adds to traces.
     pub(crate) spans: SpanSink,
-    /// The trace of the call under way.
     pub(crate) trace: CallTrace,
-    /// The part for WASI, once the guest has asked for any of it: most never do.
-    pub(crate) wasi: Option<Box<Wasi>>,
+    /// The WASI state, created on first use. Most guests never use it.
+    pub(crate) wasi: Option<Box<WasiState>>,
     pub(crate) limits: Limits,
-    /// Sends its requests.
-    pub(crate) outgoing: Option<Arc<dyn Outgoing>>,
+    /// The sender of outgoing HTTP requests.
+    pub(crate) outgoing: Option<Arc<dyn OutgoingHttp>>,
 }
 
 impl Guest {
-    /// Opens the state for a call.
-    pub(crate) fn open(&mut self, request: &Request, transaction: Transaction) {
-        self.stage.open(transaction);
-        self.buckets.start();
-        self.log.begin_call();
+    /// Resets the per-call state and opens the call's transaction.
+    pub(crate) fn start_call(&mut self, request: &Request, transaction: Transaction) {
+        self.transaction.open(transaction);
+        self.buckets.start_call();
+        self.log.start_call();
         self.key.clear();
         self.key.push_str(&request.key);
         self.purpose = request.purpose;
         self.saw_transient_error = false;
         if let Some(wasi) = &mut self.wasi {
-            wasi.begin();
+            wasi.start_call();
         }
     }
 
-    /// What belongs to WASI.
-    pub(crate) fn wasi(&mut self) -> &mut Wasi {
+    /// Returns the WASI state, creating it if necessary.
+    pub(crate) fn wasi(&mut self) -> &mut WasiState {
         let Guest { wasi, config, log, limits, outgoing, clock, .. } = self;
-        let make = || Wasi::new(config, log, limits, clock.clone(), Hooks::new(outgoing.clone()));
-        wasi.get_or_insert_with(|| Box::new(make()))
+        let create = || WasiState::new(config, log, limits, clock.clone(), HttpHooks::new(outgoing.clone()));
+        wasi.get_or_insert_with(|| Box::new(create()))
     }
 
-    /// Why wasmtime ended this guest. A limit that it reached before the error takes precedence.
+    /// Classifies the error that stopped this guest. A limit that was hit before the error takes precedence.
     pub(crate) fn stop_reason(
         &self,
         error: &wasmtime::Error,
         stack_bytes: u64,
         reply_bytes: u64,
     ) -> StopReason {
-        if let Some(kind) = self.run_time.expired() {
+        if let Some(kind) = self.time_limiter.expired() {
             return StopReason::Timeout(kind);
         }
         if let Some(error) = error.downcast_ref::<StateError>() {
             return StopReason::Host(format!("the shard's state cannot be read: {error}"));
         }
-        match (StopReason::of(error, stack_bytes, reply_bytes), self.bounds.hit()) {
-            // A guest that was refused memory and then trapped did so for lack of memory.
+        match (StopReason::from_error(error, stack_bytes, reply_bytes), self.limiter.hit()) {
+            // If a guest traps after a denied allocation, report the memory limit as the cause.
             (StopReason::Trap(_) | StopReason::Host(_), Some(hit)) => StopReason::Limit(hit),
             (reason, _) => reason,
         }
@@ -138,14 +134,14 @@ impl WasiHttpView for Guest {
 
 impl shard_info::Host for Guest {
     fn current(&mut self) -> shard_info::Place {
-        let place = &self.place;
+        let info = &self.info;
         shard_info::Place {
-            shard: place.shard.0,
-            shard_count: place.shard_count,
-            epoch: place.epoch.0,
-            node: place.node.to_string(),
-            workload: place.workload.to_string(),
-            version: place.version,
+            shard: info.shard.0,
+            shard_count: info.shard_count,
+            epoch: info.epoch.0,
+            node: info.node.to_string(),
+            workload: info.workload.to_string(),
+            version: info.version,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A workload's guest: one warm instance, its calls one after another.
+//! A warm instance of a workload, which runs one call at a time.
 
 mod streamed;
 
@@ -9,116 +9,114 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_objects::StateView;
-use shardloom_objects::bounds::WriteBounds;
-use shardloom_objects::questions::Purpose;
+use shardloom_objects::limits::WriteLimits;
+use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
 use crate::background;
 use crate::bindings::shard_handler as wit;
-use crate::bounds::{Bounds, CallBounds};
 use crate::buckets::Buckets;
-use crate::call::{CallEnd, CallError, Ended, Reply, ReplyBounds, Request};
+use crate::call::{CallError, CallOutput, GuestOutcome, Reply, ReplyLimits, Request};
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
+use crate::cpu_time::TimeLimiter;
 use crate::digest::Digest;
-use crate::guest::{Guest, Place};
+use crate::gateway::ObjectGateway;
+use crate::guest::{Guest, InstanceInfo};
 use crate::http::{HttpExports, HttpPre};
 use crate::imports::link;
+use crate::limiter::{CallLimits, StoreLimiter};
 use crate::limits::Limits;
-use crate::logs::{InstanceLog, LastWords, SharedLog};
-use crate::missing;
-use crate::others::Others;
-use crate::outgoing::Outgoing;
+use crate::logs::{ErrorTail, InstanceLog, SharedLog};
+use crate::missing_imports;
+use crate::outgoing::OutgoingHttp;
 use crate::recipients::Recipients;
-use crate::run_time::RunTime;
-use crate::slots::{Slot, instances_max};
-use crate::stage::Stage;
+use crate::slots::{InstanceSlot, instances_max};
 use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind};
 use crate::ticker::Ticker;
+use crate::transaction_slot::TransactionSlot;
 use crate::world::World;
 
-/// Bytes that a guest may pass to the host at once, in addition to a reply or a batch of changes: lengths and
-/// pointers.
-const HAND_OVER_SLACK_BYTES: u64 = 64 << 10;
+/// Extra bytes that a guest may pass to the host at once, beyond a reply or a batch of writes, to cover
+/// lengths and pointers.
+const HOSTCALL_SLACK_BYTES: u64 = 64 << 10;
 
-/// How long a guest's start code may take, including waits. It has nothing useful to wait for.
+/// The timeout for a guest's start code, including time spent waiting. Start code has nothing useful to wait
+/// for.
 const START_MAX: Duration = Duration::from_secs(10);
 
-/// A workload's component, compiled, checked and linked; cheap to clone.
+/// A workload's component that is compiled, checked and linked. Cheap to clone.
 #[derive(Clone)]
 pub struct PreparedHandler {
     digest: Digest,
-    pre: Pre,
+    pre: HandlerPre,
     engine: Engine,
     ticker: Arc<Ticker>,
     stack_bytes: u64,
 }
 
 #[derive(Clone)]
-enum Pre {
-    Calls(wit::ShardHandlerKeyvaluePre<Guest>),
+enum HandlerPre {
+    Shard(wit::ShardHandlerKeyvaluePre<Guest>),
     Http(HttpPre),
 }
 
-enum Exports {
-    Calls(wit::ShardHandlerKeyvalue),
+enum HandlerExports {
+    Shard(wit::ShardHandlerKeyvalue),
     Http(HttpExports),
 }
 
-/// What an instance is made for.
+/// The environment that an instance runs in.
 #[derive(Clone)]
-pub struct Setting {
-    /// Where it runs.
-    pub place: Place,
-    /// What the guest reads through `wasi:config`.
+pub struct InstanceContext {
+    pub info: InstanceInfo,
+    /// The values that the guest reads through `wasi:config`.
     pub config: Arc<BTreeMap<String, String>>,
-    /// Where its lines go.
     pub log: SharedLog,
-    /// Sends its requests; without it none are allowed.
-    pub outgoing: Option<Arc<dyn Outgoing>>,
-    /// By what its timers are due.
+    /// The sender of outgoing HTTP requests. If `None`, all requests are denied.
+    pub outgoing: Option<Arc<dyn OutgoingHttp>>,
+    /// The clock for timer due times.
     pub clock: Clock,
-    /// Whom it may send messages to.
+    /// The workloads that the guest may send messages to.
     pub recipients: Recipients,
-    /// Whom it asks, and who gets its hints; without it nobody.
-    pub others: Option<Arc<dyn Others>>,
-    /// Where the spans go that it adds to traces.
+    /// The destination of queries and ephemeral events. If `None`, queries fail and events are dropped.
+    pub gateway: Option<Arc<dyn ObjectGateway>>,
     pub spans: SpanSink,
 }
 
-/// An instance could not be made.
+/// The reason why instantiation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InstantiateError {
-    /// What the component needs from the start is over a limit.
+    /// The component's initial resources exceed a limit.
     #[error("the guest exceeded a limit during startup: {0}")]
     Limit(LimitHit),
-    /// Its start code trapped.
+    /// The start code trapped.
     #[error("the guest trapped during startup: {}", .0.reason)]
     Trap(GuestTrap),
-    /// Its start code ran too long.
+    /// The start code ran too long.
     #[error("the guest timed out during startup: {0}")]
     Timeout(TimeoutKind),
-    /// The host could not create it: too many instances, tables or handles, or no memory.
+    /// The host ran out of instances, tables, handles or memory.
     #[error("cannot instantiate the component: {0}")]
     Host(String),
 }
 
 /// One warm instance of a handler, for one shard.
 pub struct HandlerInstance {
-    _slot: Slot,
+    _slot: InstanceSlot,
     store: Store<Guest>,
-    exports: Exports,
+    exports: HandlerExports,
     ticker: Arc<Ticker>,
-    reply_bounds: ReplyBounds,
-    write_bounds: WriteBounds,
+    reply_limits: ReplyLimits,
+    write_limits: WriteLimits,
     stack_bytes: u64,
     dead: bool,
 }
 
 impl PreparedHandler {
-    /// Links a component; fails where its types are not those of the world.
+    /// Links a component. Fails if its types do not match the world.
     pub(crate) fn new(
         digest: Digest,
         world: World,
@@ -130,57 +128,54 @@ impl PreparedHandler {
         let mut linker = Linker::new(engine);
         let component_type = component.component_type();
         link(world, &mut linker, component_type.imports(engine).map(|(name, _)| name))?;
-        missing::link(world, &mut linker, component, engine)?;
+        missing_imports::link(world, &mut linker, component, engine)?;
         let linked = linker.instantiate_pre(component)?;
         let pre = match world {
-            World::HttpHandler => Pre::Http(HttpPre::new(linked)?),
-            _ => Pre::Calls(wit::ShardHandlerKeyvaluePre::new(linked)?),
+            World::HttpHandler => HandlerPre::Http(HttpPre::new(linked)?),
+            _ => HandlerPre::Shard(wit::ShardHandlerKeyvaluePre::new(linked)?),
         };
         Ok(PreparedHandler { digest, pre, engine: engine.clone(), ticker, stack_bytes })
     }
 
-    /// Whether it is a component of wasi:http.
+    /// Returns whether this is an HTTP component.
     pub fn is_http(&self) -> bool {
-        matches!(self.pre, Pre::Http(_))
+        matches!(self.pre, HandlerPre::Http(_))
     }
 
-    /// The component's digest.
     pub fn digest(&self) -> &Digest {
         &self.digest
     }
 }
 
 impl HandlerInstance {
-    /// Makes an instance and runs its start code, within the limits.
-    ///
-    /// # Errors
-    /// See [`InstantiateError`].
+    /// Creates an instance and runs its start code within `limits`.
     ///
     /// # Cancel safety
     /// Dropping the future drops the instance.
     pub async fn instantiate(
         handler: &PreparedHandler,
         limits: &Limits,
-        setting: Setting,
+        context: InstanceContext,
     ) -> Result<HandlerInstance, InstantiateError> {
-        let slot = Slot::take().ok_or_else(|| {
+        let slot = InstanceSlot::try_acquire().ok_or_else(|| {
             InstantiateError::Host(format!(
                 "this process has reached its limit of {} instances",
                 instances_max()
             ))
         })?;
-        let Setting { place, config, log, outgoing, clock, recipients, others, spans } = setting;
+        let InstanceContext { info: place, config, log, outgoing, clock, recipients, gateway: others, spans } =
+            context;
         let guest = Guest {
-            place,
+            info: place,
             config,
             log: InstanceLog::new(log),
-            bounds: Bounds::new(limits),
-            run_time: RunTime::new(Duration::from_millis(limits.deadline_ms.into())),
-            stage: Stage::default(),
+            limiter: StoreLimiter::new(limits),
+            time_limiter: TimeLimiter::new(Duration::from_millis(limits.deadline_ms.into())),
+            transaction: TransactionSlot::default(),
             buckets: Buckets::new(limits),
             key: String::new(),
-            purpose: Purpose::Call,
-            others,
+            purpose: InvocationKind::Call,
+            gateway: others,
             clock,
             recipients,
             saw_transient_error: false,
@@ -191,37 +186,37 @@ impl HandlerInstance {
             outgoing,
         };
         let mut store = Store::new(&handler.engine, guest);
-        store.limiter(|guest| &mut guest.bounds);
-        store.epoch_deadline_callback(|mut store| store.data_mut().run_time.tick());
-        let reply_bounds = ReplyBounds::new(limits);
+        store.limiter(|guest| &mut guest.limiter);
+        store.epoch_deadline_callback(|mut store| store.data_mut().time_limiter.tick());
+        let reply_limits = ReplyLimits::new(limits);
         let reply_bytes = limits.reply_bytes + u64::from(limits.reply_header_bytes);
-        let hand_over_bytes = reply_bytes.max(limits.batch_bytes) + HAND_OVER_SLACK_BYTES;
-        CallBounds {
-            hand_over_bytes: usize::try_from(hand_over_bytes).unwrap_or(usize::MAX),
+        let hostcall_bytes = reply_bytes.max(limits.batch_bytes) + HOSTCALL_SLACK_BYTES;
+        CallLimits {
+            hostcall_bytes: usize::try_from(hostcall_bytes).unwrap_or(usize::MAX),
             handles: limits.handles as usize,
         }
         .apply(&mut store);
 
         let _ticking = handler.ticker.keep_ticking();
-        let clock = store.data_mut().run_time.start(None);
+        let clock = store.data_mut().time_limiter.start(None);
         store.set_epoch_deadline(1);
-        let made = async {
+        let instantiated = async {
             match &handler.pre {
-                Pre::Calls(pre) => pre.instantiate_async(&mut store).await.map(Exports::Calls),
-                Pre::Http(pre) => pre.instantiate(&mut store).await.map(Exports::Http),
+                HandlerPre::Shard(pre) => pre.instantiate_async(&mut store).await.map(HandlerExports::Shard),
+                HandlerPre::Http(pre) => pre.instantiate(&mut store).await.map(HandlerExports::Http),
             }
         };
-        let Ok(made) = tokio::time::timeout(START_MAX, clock.count(made)).await else {
+        let Ok(instantiated) = tokio::time::timeout(START_MAX, clock.measure(instantiated)).await else {
             return Err(InstantiateError::Timeout(TimeoutKind::Deadline));
         };
-        match made {
+        match instantiated {
             Ok(exports) => Ok(HandlerInstance {
                 _slot: slot,
                 store,
                 exports,
                 ticker: Arc::clone(&handler.ticker),
-                reply_bounds,
-                write_bounds: limits.write_bounds(),
+                reply_limits,
+                write_limits: limits.write_limits(),
                 stack_bytes: handler.stack_bytes,
                 dead: false,
             }),
@@ -236,29 +231,33 @@ impl HandlerInstance {
         }
     }
 
-    /// Runs one call on the state as it is now. The guest runs on a fiber of its own and yields the thread at
-    /// every tick.
+    /// Runs one call against `state`. The guest runs on its own fiber and yields the thread on every tick.
     ///
-    /// How it ended, and what is to become of the state, is in the answer: see [`CallEnd`].
+    /// Returns the result together with the writes to commit.
     ///
     /// # Cancel safety
     /// Dropping the future unwinds the guest and leaves the instance dead.
-    pub async fn call(&mut self, request: Request, deadline: Instant, state: Arc<dyn StateView>) -> CallEnd {
+    pub async fn call(
+        &mut self,
+        request: Request,
+        deadline: Instant,
+        state: Arc<dyn StateView>,
+    ) -> CallOutput {
         if self.dead {
-            return CallEnd { result: Err(CallError::Dead), writes: Vec::new() };
+            return CallOutput { result: Err(CallError::Dead), writes: Vec::new() };
         }
         let guest = self.store.data_mut();
-        guest.open(&request, Transaction::new(state, self.write_bounds));
-        guest.trace = CallTrace::of(&request.headers);
+        guest.start_call(&request, Transaction::new(state, self.write_limits));
+        guest.trace = CallTrace::from_headers(&request.headers);
         let result = self.run(request, deadline).await;
-        // The state is released however the call ends.
-        let transaction = self.store.data().stage.end();
-        let kept = transaction.filter(|_| result.as_ref().is_ok_and(Reply::keeps_writes));
-        CallEnd { result, writes: kept.map(Transaction::into_writes).unwrap_or_default() }
+        // Release the state regardless of the result.
+        let transaction = self.store.data().transaction.end();
+        let to_commit = transaction.filter(|_| result.as_ref().is_ok_and(Reply::should_commit));
+        CallOutput { result, writes: to_commit.map(Transaction::into_writes).unwrap_or_default() }
     }
 
-    /// The same for an owner who gives the instance away until the call has ended. If it computes for long,
-    /// it does so with lower priority than the rest of the process.
+    /// Like [`call`](Self::call), but takes ownership of the instance until the call returns. A CPU-bound
+    /// call is moved to low-priority threads.
     ///
     /// # Cancel safety
     /// Dropping the future unwinds the guest and drops the instance.
@@ -267,17 +266,17 @@ impl HandlerInstance {
         request: Request,
         deadline: Instant,
         state: Arc<dyn StateView>,
-    ) -> (HandlerInstance, CallEnd) {
-        let clock = self.store.data().run_time.clock();
+    ) -> (HandlerInstance, CallOutput) {
+        let clock = self.store.data().time_limiter.clock();
         let call = Box::pin(async move {
-            let end = self.call(request, deadline, state).await;
-            (self, end)
+            let output = self.call(request, deadline, state).await;
+            (self, output)
         });
         background::run(clock, call).await
     }
 
-    /// Whether a send or a query of the last call failed for a reason that may pass, such as a workload that
-    /// is not deployed. If the guest then rejected the call, a retry may still succeed.
+    /// Returns whether a send or query in the last call failed with a transient error, such as a workload
+    /// that is not deployed. If the guest then rejected the call, a retry may still succeed.
     pub fn saw_transient_error(&self) -> bool {
         self.store.data().saw_transient_error
     }
@@ -285,36 +284,36 @@ impl HandlerInstance {
     async fn run(&mut self, request: Request, deadline: Instant) -> Result<Reply, CallError> {
         let ticker = Arc::clone(&self.ticker);
         let _ticking = ticker.keep_ticking();
-        // Usable again only if the call ends by itself.
+        // The instance is only usable again if the call runs to completion.
         self.dead = true;
         let guest = self.store.data_mut();
-        guest.bounds.forget_hit();
-        let clock = guest.run_time.start(Some(deadline));
+        guest.limiter.clear_hit();
+        let clock = guest.time_limiter.start(Some(deadline));
         self.store.set_epoch_deadline(1);
-        let bounds = self.reply_bounds;
+        let reply_limits = self.reply_limits;
         let (store, exports) = (&mut self.store, &self.exports);
-        let called = async {
+        let invocation = async {
             match exports {
-                Exports::Calls(exports) => {
+                HandlerExports::Shard(exports) => {
                     let handler = exports.shardloom_shard_handler();
                     let result = match handler.call_handle(store, &request.into()).await? {
-                        Ok(reply) => bounds.check(reply.into()).map_err(CallError::Limit),
+                        Ok(reply) => reply_limits.check(reply.into()).map_err(CallError::Limit),
                         Err(failure) => Err(CallError::Failure(failure.into())),
                     };
-                    Ok(Ended { result, usable: true })
+                    Ok(GuestOutcome { result, usable: true })
                 }
-                // Boxed, because otherwise every call would have the space for it.
-                Exports::Http(exports) => Box::pin(exports.call(store, request, bounds)).await,
+                // Boxed so that the future of a shard handler call does not reserve space for it.
+                HandlerExports::Http(exports) => Box::pin(exports.call(store, request, reply_limits)).await,
             }
         };
-        // A guest may wait for a clock or for a response, and then no tick checks its time.
-        let ended = tokio::time::timeout_at(deadline.into(), clock.count(pin!(called))).await;
-        let (outcome, usable) = match ended {
+        // Ticks do not enforce the deadline while the guest waits for a timer or a response.
+        let timed = tokio::time::timeout_at(deadline.into(), clock.measure(pin!(invocation))).await;
+        let (outcome, usable) = match timed {
             Err(_) => (Err(CallError::Timeout(TimeoutKind::Deadline)), false),
-            Ok(Ok(Ended { result, usable })) => (result, usable),
+            Ok(Ok(GuestOutcome { result, usable })) => (result, usable),
             Ok(Err(error)) => {
                 let guest = self.store.data();
-                (Err(guest.stop_reason(&error, self.stack_bytes, bounds.reply_bytes).into()), false)
+                (Err(guest.stop_reason(&error, self.stack_bytes, reply_limits.reply_bytes).into()), false)
             }
         };
         self.dead =
@@ -322,28 +321,29 @@ impl HandlerInstance {
         outcome
     }
 
-    /// Whether the instance can never be called again: after a trap, a timeout, a limit, or a call that was
-    /// dropped.
+    /// Returns whether the instance is permanently unusable, after a trap, a timeout, an exceeded limit or a
+    /// cancelled call.
     pub fn is_dead(&self) -> bool {
         self.dead
     }
 
-    /// Has the instance run elsewhere from the next call on: for another shard of the workload and version that
-    /// it was made for, or under another epoch.
-    pub fn turn_to(&mut self, place: Place, log: SharedLog) {
+    /// Reassigns the instance to another shard or epoch, starting with the next call. The workload and
+    /// version must stay the same.
+    pub fn reassign(&mut self, info: InstanceInfo, log: SharedLog) {
         let guest = self.store.data_mut();
-        guest.place = place;
-        guest.log.turn_to(log);
+        guest.info = info;
+        guest.log.set_log(log);
     }
 
-    /// Where its last words are read, also once it is given away or gone.
-    pub fn last_words(&self) -> LastWords {
-        LastWords(self.store.data().log.clone())
+    /// Returns a handle to the instance's recent error output. It stays valid after the instance is moved or
+    /// dropped.
+    pub fn error_tail(&self) -> ErrorTail {
+        ErrorTail(self.store.data().log.clone())
     }
 
-    /// Bytes of linear memory that the instance has now.
+    /// Returns the current size of the instance's linear memory.
     pub fn memory_bytes(&self) -> u64 {
-        self.store.data().bounds.memory_bytes()
+        self.store.data().limiter.memory_bytes()
     }
 }
 
@@ -355,9 +355,9 @@ impl fmt::Debug for PreparedHandler {
 
 impl fmt::Debug for HandlerInstance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = &self.store.data().place;
+        let info = &self.store.data().info;
         f.debug_struct("HandlerInstance")
-            .field("place", place)
+            .field("place", info)
             .field("dead", &self.dead)
             .finish_non_exhaustive()
     }

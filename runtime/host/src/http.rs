@@ -1,9 +1,9 @@
-//! Components of wasi:http: how a request reaches one, and how its response is taken.
+//! Calls to HTTP components with buffered request and response bodies.
 //!
-//! The response is taken whole. A call is over when the export has returned, the response's body has ended
-//! and, from 0.3 on, none of the component's tasks goes on: whatever it wrote until then is one transaction,
-//! and only then may the response leave. A response of 5xx is a failure, and leaves nothing, as one of a
-//! handler does.
+//! A call is complete when the export has returned, the response body has ended and, for wasi:http 0.3, all
+//! of the component's tasks have finished. All writes up to that point form one transaction, and only then
+//! may the response be sent. A 5xx response is a failure and discards the writes, like an error from a shard
+//! handler.
 
 mod streamed;
 
@@ -20,151 +20,156 @@ use wasmtime::component::{Component, InstancePre, ResourceTable};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
-use crate::call::{CallError, Ended, Reply, ReplyBounds, Request};
+use crate::call::{CallError, GuestOutcome, Reply, ReplyLimits, Request};
 use crate::fields;
 use crate::guest::Guest;
-use crate::stop::{LimitHit, cut};
+use crate::stop::{LimitHit, truncate};
 
-pub(crate) use streamed::Passage;
+pub(crate) use streamed::ResponseSink;
 
-/// The message for a response that broke off.
-const UNFINISHED: &str = "the response body is incomplete";
+/// The error message for a truncated response.
+const INCOMPLETE_BODY: &str = "the response body is incomplete";
 
-/// The message if there is no response.
+/// The error message for a missing response.
 const NO_RESPONSE: &str = "the component returned no response";
 
-/// The body of a request that is held whole.
-type WholeBody = WithTrailers<Full<Bytes>, Ready<Option<Result<HeaderMap, Infallible>>>>;
+/// A fully buffered request body.
+type BufferedBody = WithTrailers<Full<Bytes>, Ready<Option<Result<HeaderMap, Infallible>>>>;
 
-/// A component of wasi:http, linked.
+/// A linked HTTP component.
 #[derive(Clone)]
 pub(crate) enum HttpPre {
-    /// It exports `wasi:http/incoming-handler@0.2`.
-    Old(p2::bindings::ProxyPre<Guest>),
-    /// It exports `wasi:http/handler@0.3`.
-    New(p3::bindings::ServicePre<Guest>),
+    /// Exports `wasi:http/incoming-handler@0.2`.
+    P2(p2::bindings::ProxyPre<Guest>),
+    /// Exports `wasi:http/handler@0.3`.
+    P3(p3::bindings::ServicePre<Guest>),
 }
 
-/// An instance of one.
+/// The exports of an instantiated HTTP component.
 pub(crate) enum HttpExports {
-    Old(p2::bindings::Proxy),
-    New(p3::bindings::Service),
+    P2(p2::bindings::Proxy),
+    P3(p3::bindings::Service),
 }
 
 impl HttpPre {
     pub(crate) fn new(pre: InstancePre<Guest>) -> wasmtime::Result<HttpPre> {
-        if exports_new(pre.component()) {
-            return Ok(HttpPre::New(p3::bindings::ServicePre::new(pre)?));
+        if exports_p3(pre.component()) {
+            return Ok(HttpPre::P3(p3::bindings::ServicePre::new(pre)?));
         }
-        Ok(HttpPre::Old(p2::bindings::ProxyPre::new(pre)?))
+        Ok(HttpPre::P2(p2::bindings::ProxyPre::new(pre)?))
     }
 
     pub(crate) async fn instantiate(&self, store: &mut Store<Guest>) -> wasmtime::Result<HttpExports> {
         Ok(match self {
-            HttpPre::Old(pre) => HttpExports::Old(pre.instantiate_async(store).await?),
-            HttpPre::New(pre) => HttpExports::New(pre.instantiate_async(store).await?),
+            HttpPre::P2(pre) => HttpExports::P2(pre.instantiate_async(store).await?),
+            HttpPre::P3(pre) => HttpExports::P3(pre.instantiate_async(store).await?),
         })
     }
 }
 
-fn exports_new(component: &Component) -> bool {
+fn exports_p3(component: &Component) -> bool {
     let ty = component.component_type();
     ty.exports(component.engine()).any(|(name, _)| name.starts_with("wasi:http/handler@0.3."))
 }
 
 impl HttpExports {
-    /// Has the component answer a request.
+    /// Sends a request to the component and buffers its response.
     ///
-    /// # Errors
-    /// The component trapped, was stopped, or the host failed: the instance is dead.
+    /// An error means that the component trapped or was stopped, or that the host failed. The instance is
+    /// then dead.
     pub(crate) async fn call(
         &self,
         store: &mut Store<Guest>,
         request: Request,
-        bounds: ReplyBounds,
-    ) -> wasmtime::Result<Ended> {
+        limits: ReplyLimits,
+    ) -> wasmtime::Result<GuestOutcome> {
         let scheme = scheme(&request);
-        let of = Of { bounds, head: request.method == http::Method::HEAD.as_str() };
+        let options = ResponseOptions { limits, head: request.method == http::Method::HEAD.as_str() };
         let trailers = (!request.trailers.is_empty()).then(|| Ok(fields::to_http(&request.trailers)));
         let request = match to_http(request) {
             Ok(request) => request.map(|body| Full::new(body).with_trailers(ready(trailers))),
-            Err(words) => return Ok(Ended { result: failed(words), usable: true }),
+            Err(message) => return Ok(GuestOutcome { result: no_response(message), usable: true }),
         };
         match self {
-            HttpExports::Old(proxy) => call_old(proxy, store, request, scheme, of).await,
-            HttpExports::New(service) => call_new(service, store, request, of).await,
+            HttpExports::P2(proxy) => call_p2(proxy, store, request, scheme, options).await,
+            HttpExports::P3(service) => call_p3(service, store, request, options).await,
         }
     }
 }
 
-async fn call_old(
+async fn call_p2(
     proxy: &p2::bindings::Proxy,
     store: &mut Store<Guest>,
-    request: http::Request<WholeBody>,
+    request: http::Request<BufferedBody>,
     scheme: Scheme,
-    of: Of,
-) -> wasmtime::Result<Ended> {
+    options: ResponseOptions,
+) -> wasmtime::Result<GuestOutcome> {
     let (sender, receiver) = oneshot::channel();
     let mut view = store.data_mut().http();
     let request = view.new_incoming_request(scheme, request)?;
     let outparam = view.new_response_outparam(sender)?;
-    let taken = Box::pin(async {
+    let buffered = Box::pin(async {
         match receiver.await {
-            Ok(Ok(response)) => take(response, of).await,
-            Ok(Err(code)) => failed(answered_with(&code)),
-            Err(_) => failed(NO_RESPONSE.into()),
+            Ok(Ok(response)) => buffer_response(response, options).await,
+            Ok(Err(code)) => no_response(error_code_message(&code)),
+            Err(_) => no_response(NO_RESPONSE.into()),
         }
     });
     let handler = proxy.wasi_http_incoming_handler();
-    let called = Box::pin(handler.call_handle(&mut *store, request, outparam));
-    let taken = match select(taken, called).await {
-        // A response that is too large is not awaited; the component is dropped.
-        Either::Left((result @ Err(CallError::Limit(_)), _)) => return Ok(Ended { result, usable: false }),
-        Either::Left((result, called)) => {
-            called.await?;
-            return Ok(Ended { result, usable: true });
+    let invocation = Box::pin(handler.call_handle(&mut *store, request, outparam));
+    let buffered = match select(buffered, invocation).await {
+        // Do not wait for a component whose response is too large. Drop it instead.
+        Either::Left((result @ Err(CallError::Limit(_)), _)) => {
+            return Ok(GuestOutcome { result, usable: false });
         }
-        Either::Right((called, taken)) => {
-            called?;
-            taken
+        Either::Left((result, invocation)) => {
+            invocation.await?;
+            return Ok(GuestOutcome { result, usable: true });
+        }
+        Either::Right((invocation, buffered)) => {
+            invocation?;
+            buffered
         }
     };
-    // The component has returned, so everything that it has sent is here. This poll must not count against the
-    // task's budget: with an exhausted budget a finished body would look open.
-    let mut taken = tokio::task::unconstrained(taken);
-    if let Some(result) = poll_once(&mut taken).await {
-        return Ok(Ended { result, usable: true });
+    // The component has returned, so all of its output is available. This poll must bypass the task's coop
+    // budget, because an exhausted budget would make a finished body look open.
+    let mut buffered = tokio::task::unconstrained(buffered);
+    if let Some(result) = poll_once(&mut buffered).await {
+        return Ok(GuestOutcome { result, usable: true });
     }
-    end_all(store);
-    let result = match poll_once(&mut taken).await {
-        Some(result) => result.and_then(as_long_as_told),
-        None => failed(format!("{UNFINISHED}: the component left it open")),
+    drop_resources(store);
+    let result = match poll_once(&mut buffered).await {
+        Some(result) => result.and_then(check_content_length),
+        None => no_response(format!("{INCOMPLETE_BODY}: the component left it open")),
     };
-    Ok(Ended { result, usable: false })
+    Ok(GuestOutcome { result, usable: false })
 }
 
-/// Ends what a component has left open that has returned. Some never end their bodies, and mean that they are whole.
-fn end_all(store: &mut Store<Guest>) {
+/// Drops the resources that a component left open when it returned. Some components never finish their
+/// bodies, even though they are complete.
+fn drop_resources(store: &mut Store<Guest>) {
     *store.data_mut().http().table = ResourceTable::new();
 }
 
-/// A body that the component has not ended itself is whole if it has the length that was told.
-fn as_long_as_told(reply: Reply) -> Result<Reply, CallError> {
-    let told = reply.headers.iter().find(|(name, _)| name == "content-length");
-    let told = told.and_then(|(_, length)| length.parse::<usize>().ok());
-    match told.filter(|told| *told != reply.body.len()) {
-        Some(told) => failed(format!("{UNFINISHED}: received {} of {told} bytes", reply.body.len())),
+/// Accepts a body that the component did not finish, unless its length differs from `content-length`.
+fn check_content_length(reply: Reply) -> Result<Reply, CallError> {
+    let declared = reply.headers.iter().find(|(name, _)| name == "content-length");
+    let declared = declared.and_then(|(_, length)| length.parse::<usize>().ok());
+    match declared.filter(|declared| *declared != reply.body.len()) {
+        Some(declared) => {
+            no_response(format!("{INCOMPLETE_BODY}: received {} of {declared} bytes", reply.body.len()))
+        }
         None => Ok(reply),
     }
 }
 
-async fn call_new(
+async fn call_p3(
     service: &p3::bindings::Service,
     store: &mut Store<Guest>,
-    request: http::Request<WholeBody>,
-    of: Of,
-) -> wasmtime::Result<Ended> {
-    let end = store.run_concurrent(async |accessor| {
+    request: http::Request<BufferedBody>,
+    options: ResponseOptions,
+) -> wasmtime::Result<GuestOutcome> {
+    let run = store.run_concurrent(async |accessor| {
         let request = accessor.with(|mut store| {
             let view = store.data_mut().http();
             p3::Request::from_http(view.hooks, request).0
@@ -172,40 +177,44 @@ async fn call_new(
         let response = match service.handle(accessor, request).await? {
             Ok(response) => response,
             Err(code) => {
-                let result = failed(answered_with(&code));
-                // Its tasks may still run, and would write into the next call.
-                return wasmtime::error::Ok(Ended { result, usable: false });
+                let result = no_response(error_code_message(&code));
+                // The component's tasks may still be running, and would write into the next call's
+                // transaction.
+                return wasmtime::error::Ok(GuestOutcome { result, usable: false });
             }
         };
         let response = accessor.with(|store| response.into_http(store, async { Ok(()) }))?;
-        let result = take(response, of).await;
+        let result = buffer_response(response, options).await;
         if matches!(result, Err(CallError::Limit(_))) {
-            return Ok(Ended { result, usable: false });
+            return Ok(GuestOutcome { result, usable: false });
         }
         poll_fn(|context| accessor.poll_no_interesting_tasks(context)).await;
-        Ok(Ended { result, usable: true })
+        Ok(GuestOutcome { result, usable: true })
     });
-    end.await?
+    run.await?
 }
 
-/// The request that a response answers.
+/// The properties of a request that affect how its response is read.
 #[derive(Clone, Copy)]
-struct Of {
-    bounds: ReplyBounds,
-    /// Whether only the head of the response was requested.
+struct ResponseOptions {
+    limits: ReplyLimits,
+    /// Whether this is a `HEAD` request.
     head: bool,
 }
 
-/// Takes a response whole.
-async fn take<B>(response: http::Response<B>, Of { bounds, head }: Of) -> Result<Reply, CallError>
+/// Reads a complete response into memory.
+async fn buffer_response<B>(
+    response: http::Response<B>,
+    ResponseOptions { limits: bounds, head }: ResponseOptions,
+) -> Result<Reply, CallError>
 where
     B: http_body::Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let (parts, body) = response.into_parts();
-    // It may state the length of a body that it does not send.
+    // These responses may declare the length of a body that they do not send.
     let has_no_body = head || parts.status == http::StatusCode::NOT_MODIFIED;
-    let head = head_of(parts)?;
+    let head = reply_from_head(parts)?;
     let bytes_max = usize::try_from(bounds.reply_bytes).unwrap_or(usize::MAX);
     let (body, trailers) = match Limited::new(body, bytes_max).collect().await {
         Ok(collected) => {
@@ -216,21 +225,21 @@ where
             return Err(CallError::Limit(LimitHit::Reply(bounds.reply_bytes)));
         }
         Err(_) if has_no_body => Default::default(),
-        Err(error) => return failed(format!("{UNFINISHED}: {error}")),
+        Err(error) => return no_response(format!("{INCOMPLETE_BODY}: {error}")),
     };
     bounds.check(Reply { body, trailers, ..head }).map_err(CallError::Limit)
 }
 
-/// A response without its body.
-fn head_of(parts: http::response::Parts) -> Result<Reply, CallError> {
+/// Converts a response head to a reply with an empty body.
+fn reply_from_head(parts: http::response::Parts) -> Result<Reply, CallError> {
     if parts.status.is_informational() {
-        return failed(format!("the component returned {}, which is not a final status", parts.status));
+        return no_response(format!("the component returned {}, which is not a final status", parts.status));
     }
     let headers = fields::from_http(&parts.headers);
     Ok(Reply { status: parts.status.as_u16(), headers, body: Vec::new(), trailers: Vec::new() })
 }
 
-/// The scheme that the caller has used.
+/// Returns the scheme that the caller used.
 fn scheme(request: &Request) -> Scheme {
     match &request.http {
         Some(target) if target.tls => Scheme::Https,
@@ -238,7 +247,7 @@ fn scheme(request: &Request) -> Scheme {
     }
 }
 
-/// The request as wasmtime takes it.
+/// Converts a request to the form that wasmtime expects.
 fn to_http(request: Request) -> Result<http::Request<Bytes>, String> {
     let Request { method, headers, body, http, .. } = request;
     let target = http.ok_or("the call has no HTTP target")?;
@@ -257,17 +266,16 @@ fn to_http(request: Request) -> Result<http::Request<Bytes>, String> {
     builder.body(Bytes::from(body)).map_err(|error| format!("invalid request: {error}"))
 }
 
-/// The message for a component that answers with an error instead of a response.
-fn answered_with(code: &dyn std::fmt::Debug) -> String {
+/// Formats the message for a component that returned an error code instead of a response.
+fn error_code_message(code: &dyn std::fmt::Debug) -> String {
     format!("the component returned an error: {code:?}")
 }
 
-/// There is no response. The reason may contain words of the component.
-fn failed(words: String) -> Result<Reply, CallError> {
-    Err(CallError::NoResponse(cut(words)))
+/// Returns a `NoResponse` error. The message is truncated because it may contain text from the component.
+fn no_response(message: String) -> Result<Reply, CallError> {
+    Err(CallError::NoResponse(truncate(message)))
 }
 
-/// Polls a future one single time.
 async fn poll_once<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
     use std::task::Poll;
     poll_fn(|context| match std::pin::Pin::new(&mut *future).poll(context) {

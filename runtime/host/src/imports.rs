@@ -1,4 +1,4 @@
-//! Everything that a workload may import, in one place.
+//! Links all imports that are available to workloads.
 
 use wasmtime::component::{HasSelf, Linker};
 
@@ -12,7 +12,7 @@ use crate::keyvalue;
 use crate::spans;
 use crate::world::{CONFIG_RUNTIME, CONFIG_STORE, LOGGING, TRACING, World};
 
-/// Links everything that a workload's component is granted, and nothing else. `imports` are the component's.
+/// Links exactly the imports that `world` grants. `imports` lists the names that the component imports.
 pub(crate) fn link<'a>(
     world: World,
     linker: &mut Linker<Guest>,
@@ -41,10 +41,10 @@ pub(crate) fn link<'a>(
     imports.filter(|import| !KNOWN_DRAFTS.contains(import)).try_for_each(|import| link_draft(linker, import))
 }
 
-/// The drafts that the bindings are of.
+/// The draft versions that the bindings were generated from.
 const KNOWN_DRAFTS: [&str; 2] = ["wasi:config/store@0.2.0-rc.1", "wasi:logging/logging@0.1.0-draft"];
 
-/// Links the same functions under the name of another draft.
+/// Links the same functions under the name of another draft version.
 fn link_draft(linker: &mut Linker<Guest>, import: &str) -> wasmtime::Result<()> {
     let name = import.split_once('@').map_or(import, |(name, _)| name);
     match name {

@@ -1,8 +1,9 @@
-//! `wasi:keyvalue` over the workload's state: what both drafts have in common.
+//! The parts of `wasi:keyvalue` that both drafts share, implemented on the workload's state.
 //!
-//! A bucket is a part of the state, within the call's transaction like `store`. What the proposal calls
-//! eventually consistent is linearizable here, and a batch is atomic with its call. Any name opens a bucket.
-//! Numbers are stored as decimal text, as on other hosts of the proposal.
+//! A bucket is a part of the state and is covered by the call's transaction, like `store`. Operations that
+//! the proposal calls eventually consistent are linearizable here, and a batch commits atomically with its
+//! call. Any name opens a bucket. Numbers are stored as decimal text, as on other hosts that implement the
+//! proposal.
 
 mod draft;
 mod draft2;
@@ -12,9 +13,9 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use shardloom_objects::StateError;
-use shardloom_objects::bounds::BATCH_BYTES_MAX;
-use shardloom_objects::call::Keys;
-use shardloom_objects::key_layout::Space;
+use shardloom_objects::call::KeyPage;
+use shardloom_objects::key_layout::KeySpace;
+use shardloom_objects::limits::BATCH_BYTES_MAX;
 use shardloom_objects::transaction::Transaction;
 use wasmtime::component::{HasSelf, Linker, Resource};
 
@@ -22,13 +23,12 @@ use crate::bindings::shard_handler::wasi;
 use crate::buckets::{Bucket, Cas};
 use crate::guest::Guest;
 
-/// Keys that one operation of `batch` may name, because the guest's clock does not tick while the host works
-/// for it.
+/// Maximum keys in one `batch` operation. The guest's clock does not tick while the host works on its behalf.
 const BATCH_KEYS_MAX: usize = 1_000;
 
-/// The result of a bucket operation: its answer, or what was wrong with it, in words. The error outside ends
+/// The result of a bucket operation. The inner error is a message for the guest, and the outer error aborts
 /// the call.
-type Answer<T> = wasmtime::Result<Result<T, String>>;
+type BucketResult<T> = wasmtime::Result<Result<T, String>>;
 
 /// Links both drafts.
 pub(crate) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
@@ -42,66 +42,69 @@ pub(crate) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 }
 
 impl Guest {
-    /// Applies an operation to the state, unless the call's transaction has ended.
-    fn within<T>(&self, act: impl FnOnce(&mut Transaction) -> Result<T, StateError>) -> Answer<T> {
-        Ok(self.stage.within(act)?.map_err(|closed| closed.to_string()))
+    /// Runs an operation in the call's transaction. Fails if the transaction has ended.
+    fn with_transaction<T>(
+        &self,
+        operation: impl FnOnce(&mut Transaction) -> Result<T, StateError>,
+    ) -> BucketResult<T> {
+        Ok(self.transaction.with(operation)?.map_err(|closed| closed.to_string()))
     }
 
-    fn value(&mut self, bucket: &Resource<Bucket>, key: &str) -> Answer<Option<Bytes>> {
+    fn get_value(&mut self, bucket: &Resource<Bucket>, key: &str) -> BucketResult<Option<Bytes>> {
         let space = self.buckets.space(bucket)?;
-        self.within(|transaction| transaction.get(&space, key.as_bytes()))
+        self.with_transaction(|transaction| transaction.get(&space, key.as_bytes()))
     }
 
-    fn change(&mut self, space: &Space, key: &str, value: Option<Vec<u8>>) -> Answer<()> {
-        let taken = self.within(|transaction| match value {
+    fn write_value(&mut self, space: &KeySpace, key: &str, value: Option<Vec<u8>>) -> BucketResult<()> {
+        let result = self.with_transaction(|transaction| match value {
             Some(value) => transaction.set(space, key.as_bytes(), value),
             None => transaction.delete(space, key.as_bytes()),
         })?;
-        Ok(taken.and_then(|taken| taken.map_err(|refused| refused.to_string())))
+        Ok(result.and_then(|result| result.map_err(|rejection| rejection.to_string())))
     }
 
-    fn put(&mut self, bucket: &Resource<Bucket>, key: &str, value: Vec<u8>) -> Answer<()> {
+    fn put(&mut self, bucket: &Resource<Bucket>, key: &str, value: Vec<u8>) -> BucketResult<()> {
         let space = self.buckets.space(bucket)?;
-        self.change(&space, key, Some(value))
+        self.write_value(&space, key, Some(value))
     }
 
-    fn remove(&mut self, bucket: &Resource<Bucket>, key: &str) -> Answer<()> {
+    fn remove(&mut self, bucket: &Resource<Bucket>, key: &str) -> BucketResult<()> {
         let space = self.buckets.space(bucket)?;
-        self.change(&space, key, None)
+        self.write_value(&space, key, None)
     }
 
-    /// The keys after this one, as many as fit in one answer.
-    fn keys(&mut self, bucket: &Resource<Bucket>, last: Option<&str>) -> Answer<Keys> {
+    /// Returns the next page of keys after `last`.
+    fn keys_after(&mut self, bucket: &Resource<Bucket>, last: Option<&str>) -> BucketResult<KeyPage> {
         let space = self.buckets.space(bucket)?;
-        self.within(|call| call.keys(&space, last))
+        self.with_transaction(|call| call.keys(&space, last))
     }
 
-    /// Adds to a number that is kept as decimal text.
+    /// Adds to a number that is stored as decimal text.
     fn add<N: Default + Display + FromStr>(
         &mut self,
         bucket: &Resource<Bucket>,
         key: &str,
         add: impl FnOnce(N) -> Option<N>,
-    ) -> Answer<N> {
+    ) -> BucketResult<N> {
         let space = self.buckets.space(bucket)?;
-        let sum = self.within(|call| call.add(&space, key, add))?;
-        Ok(sum.and_then(|sum| sum.map_err(|refused| refused.to_string())))
+        let sum = self.with_transaction(|call| call.add(&space, key, add))?;
+        Ok(sum.and_then(|sum| sum.map_err(|rejection| rejection.to_string())))
     }
 
     /// Reads values in the order of the keys.
-    fn values(
+    fn get_values(
         &mut self,
         bucket: &Resource<Bucket>,
         keys: Vec<String>,
-    ) -> Answer<Vec<(String, Option<Vec<u8>>)>> {
-        if let Err(words) = check_batch(keys.len()) {
-            return Ok(Err(words));
+    ) -> BucketResult<Vec<(String, Option<Vec<u8>>)>> {
+        if let Err(message) = check_batch(keys.len()) {
+            return Ok(Err(message));
         }
         let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
         for key in keys {
-            let value = match self.value(bucket, &key)? {
+            let value = match self.get_value(bucket, &key)? {
                 Ok(value) => value,
-                Err(words) => return Ok(Err(words)),
+                Err(message) => return Ok(Err(message)),
             };
             bytes += value.as_ref().map_or(0, Bytes::len);
             if bytes as u64 > BATCH_BYTES_MAX {
@@ -114,41 +117,42 @@ impl Guest {
         Ok(Ok(values))
     }
 
-    fn put_all(&mut self, bucket: &Resource<Bucket>, pairs: Vec<(String, Vec<u8>)>) -> Answer<()> {
-        if let Err(words) = check_batch(pairs.len()) {
-            return Ok(Err(words));
+    fn put_all(&mut self, bucket: &Resource<Bucket>, pairs: Vec<(String, Vec<u8>)>) -> BucketResult<()> {
+        if let Err(message) = check_batch(pairs.len()) {
+            return Ok(Err(message));
         }
         for (key, value) in pairs {
-            if let Err(words) = self.put(bucket, &key, value)? {
-                return Ok(Err(words));
+            if let Err(message) = self.put(bucket, &key, value)? {
+                return Ok(Err(message));
             }
         }
         Ok(Ok(()))
     }
 
-    fn remove_all(&mut self, bucket: &Resource<Bucket>, keys: Vec<String>) -> Answer<()> {
-        if let Err(words) = check_batch(keys.len()) {
-            return Ok(Err(words));
+    fn remove_all(&mut self, bucket: &Resource<Bucket>, keys: Vec<String>) -> BucketResult<()> {
+        if let Err(message) = check_batch(keys.len()) {
+            return Ok(Err(message));
         }
         for key in keys {
-            if let Err(words) = self.remove(bucket, &key)? {
-                return Ok(Err(words));
+            if let Err(message) = self.remove(bucket, &key)? {
+                return Ok(Err(message));
             }
         }
         Ok(Ok(()))
     }
 
-    /// Notes the value that a key has now.
-    fn note(&mut self, space: Space, key: String) -> Answer<Resource<Cas>> {
-        let stamp = self.within(|transaction| Ok(transaction.stamp(&space, key.as_bytes())))?;
-        Ok(stamp.and_then(|stamp| self.buckets.note(space, key, stamp)))
+    /// Creates a compare-and-swap resource that expects the key's current value.
+    fn new_cas(&mut self, space: KeySpace, key: String) -> BucketResult<Resource<Cas>> {
+        let stamp = self.with_transaction(|transaction| Ok(transaction.stamp(&space, key.as_bytes())))?;
+        Ok(stamp.and_then(|stamp| self.buckets.new_cas(space, key, stamp)))
     }
 
-    /// Whether the key still has the noted value. It has not if this call has written the key since, or if
-    /// another call noted the value.
-    fn is_unchanged(&mut self, cas: &Cas) -> Answer<bool> {
-        let stamp = self.within(|transaction| Ok(transaction.stamp(&cas.space, cas.key.as_bytes())))?;
-        Ok(stamp.map(|stamp| self.buckets.is_of(cas, stamp)))
+    /// Returns whether the key still has the value that `cas` expects. This is false if the current call has
+    /// written the key since, or if another call created `cas`.
+    fn is_unchanged(&mut self, cas: &Cas) -> BucketResult<bool> {
+        let stamp =
+            self.with_transaction(|transaction| Ok(transaction.stamp(&cas.space, cas.key.as_bytes())))?;
+        Ok(stamp.map(|stamp| self.buckets.cas_matches(cas, stamp)))
     }
 }
 

@@ -1,38 +1,38 @@
-//! Runs other people's WebAssembly: admits components, compiles them apart, makes instances, calls them,
-//! bounds them.
+//! Runs untrusted WebAssembly: admits components, compiles them in a separate process, instantiates and calls
+//! them, and enforces their limits.
 //!
-//! This crate owns wasmtime; no other crate names it. It must never know who owns a shard, what the cluster
-//! agreed on, or how a request came in: it is handed bytes, a place, a deadline and a view of the shard's
-//! state, and hands back a reply with what the call changes, or says what went wrong. It writes no state
+//! This crate is the only one that depends on wasmtime. It must stay unaware of shard ownership, the control
+//! state and how a request arrived. It receives bytes, an [`InstanceInfo`], a deadline and a view of the
+//! shard's state, and returns either a reply with the call's writes or an error. It never writes state
 //! itself.
 //!
-//! A guest can hurt nobody but its own requests. Its bytes are parsed and compiled in a child process with
-//! bounds of its own; its calls run on fibers that yield at every tick of the clock; memory, tables, stack,
-//! output and log have limits.
+//! A guest can only harm its own requests. It is compiled in a child process with separate limits. Its calls
+//! run on fibers that yield on every clock tick. Its memory, tables, stack, output and log are all limited.
 //!
-//! In reading order:
-//! - what bounds what: [`options`] (a host), [`limits`] (a workload);
-//! - what comes in: [`digest`], [`world`], [`refusal`], `outline`;
-//! - admission: [`host`], over `artifacts` (the disk), `compile`, `resident` and `compile_child`, `engine`, `loader`;
-//! - workloads: [`handler`], [`call`], [`stop`], and for components of wasi:http `http`, `streams`, [`fields`], `wasi`
-//!   and [`outgoing`]; over `guest`, `imports`, `bounds`, `memory`, `run_time`, `slots`, `ticker`, `turns`,
-//!   `background`, [`logs`], `bindings`;
-//! - a call's state, whose rules are those of [`shardloom_objects`]: `stage`, and the imports that translate:
-//!   `plain_store`, `buckets`, `keyvalue`, `own_timers` with `clock`, `own_messages` with `recipients`, `own_expiry`,
-//!   `own_erasure`, `own_questions` and `own_feed` with `others`;
-//! - plug-ins: [`shard_function`], [`weigher`], over `pure`.
+//! Modules, in reading order:
+//! - Limits: [`options`] (per host) and [`limits`] (per workload).
+//! - Uploaded components: [`digest`], [`world`], [`rejection`] and `outline`.
+//! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
+//!   `engine` and `loader`.
+//! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
+//!   [`outgoing`] for HTTP components. These are built on `guest`, `imports`, `limiter`, `memory`,
+//!   `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
+//! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
+//!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
+//!   `erasure`, and `queries` and `feed` (with `gateway`).
+//! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
 pub mod call;
 pub mod digest;
 pub mod fields;
+mod gateway;
 pub mod handler;
 pub mod host;
 pub mod limits;
 pub mod logs;
 pub mod options;
-mod others;
 pub mod outgoing;
-pub mod refusal;
+pub mod rejection;
 pub mod shard_function;
 pub mod stop;
 pub mod weigher;
@@ -41,70 +41,72 @@ pub mod world;
 mod artifacts;
 mod background;
 mod bindings;
-mod bounds;
 mod buckets;
 mod call_trace;
 mod clock;
 mod compile;
 mod compile_child;
 mod compile_once;
+mod cpu_time;
 mod engine;
-mod functions;
+mod erasure;
+mod expiry;
+mod feed;
+mod function_cache;
 mod guest;
 mod http;
 mod imports;
 mod keyvalue;
+mod limiter;
 mod loader;
 mod memory;
-mod missing;
+mod messages;
+mod missing_imports;
 mod outline;
-mod own_erasure;
-mod own_expiry;
-mod own_feed;
-mod own_messages;
-mod own_questions;
-mod own_timers;
 mod plain_store;
 mod pure;
+mod queries;
 mod recipients;
-mod resident;
-mod run_time;
+mod resident_memory;
+mod scheduler;
 mod slots;
 mod spans;
-mod stage;
 mod streams;
 mod ticker;
-mod turns;
+mod timers;
+mod transaction_slot;
 mod wasi;
 
-pub use call::{CallEnd, CallError, Failure, HttpTarget, Reply, Request};
+pub use call::{CallError, CallOutput, Failure, HttpTarget, Reply, Request};
 pub use call_trace::{GuestSpan, SpanSink};
 pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
 pub use digest::Digest;
-pub use guest::Place;
-pub use handler::{HandlerInstance, InstantiateError, PreparedHandler, Setting};
-pub use host::{AdmitError, Admitted, Host, HostError, LoadError};
+pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
+pub use guest::InstanceInfo;
+pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};
+pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
-pub use logs::{GuestLine, LastWords, LogLevel, LogSink, SharedLog};
-pub use memory::{bound_memory, memory_is_short};
-pub use options::{CompileBounds, Compiler, HostOptions};
-pub use others::{Ask, Others, Unanswered};
-pub use outgoing::{AHEAD_BYTES_MAX, Outgoing, OutgoingBody, OutgoingError, Patience, Sent};
-pub use outline::{Inspection, Standing, inspect};
+pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
+pub use memory::{is_guest_memory_low, set_memory_limit};
+pub use options::{CompileLimits, Compiler, HostOptions};
+pub use outgoing::{
+    BODY_BUFFER_BYTES_MAX, OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts,
+};
+pub use outline::{ImportStatus, Inspection, inspect};
 pub use recipients::{RecipientError, Recipients};
-pub use refusal::Refusal;
+pub use rejection::ComponentRejection;
+pub use scheduler::parallelism;
 pub use shard_function::{ShardFunction, ShardFunctionError};
-pub use shardloom_objects::questions::Purpose;
+pub use shardloom_objects::queries::InvocationKind;
 pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
-pub use shardloom_objects::{Scan, StateError, StateView, Write};
+pub use shardloom_objects::{ScanFn, StateError, StateView, Write};
 pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
-pub use streams::{BodyError, Broken, IncomingBody, Part, Streams};
-pub use turns::computing_max;
+pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError};
 pub use world::{
-    World, asks, erases_objects, has_calendar, has_values_expire, missing, outgoing_http, publishes,
-    sends_messages, sets_timers,
+    World, imports_calendar, imports_erasure, imports_expiry, imports_feed, imports_messages,
+    imports_queries, imports_timers, missing_imports, outgoing_http,
 };

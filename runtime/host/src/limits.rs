@@ -1,77 +1,74 @@
-//! What one workload's guest may use. Each deploy may set it, within what a host allows at most.
+//! Resource limits for a workload's guest. Each deploy can set them, up to the host's maximums.
 
 use serde::{Deserialize, Serialize};
-use shardloom_objects::bounds::{BATCH_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, WriteBounds};
+use shardloom_objects::limits::{BATCH_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, WriteLimits};
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 
-/// The bounds of one warm instance and its calls.
+/// The limits of one warm instance and its calls.
 ///
-/// The stack is bounded too, but for all guests of a host alike: see
+/// The stack limit is the same for all guests of a host. See
 /// [`HostOptions::stack_bytes`](crate::HostOptions).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// Milliseconds of the guest's own run time per call; waiting for a thread does not count.
+    /// The guest's own run time per call, in milliseconds. Time spent waiting for a thread does not count.
     pub deadline_ms: u32,
-    /// Bytes of linear memory, all memories of the instance together.
+    /// Total bytes of all linear memories of the instance.
     pub memory_bytes: u64,
-    /// Elements of tables, all tables of the instance together.
+    /// Total elements in all tables of the instance.
     pub table_elements: u32,
-    /// Core instances within the component.
+    /// Number of core instances in the component.
     pub instances: u32,
-    /// Tables within the component, and memories.
+    /// Number of tables in the component. The same limit applies to memories.
     pub tables: u32,
-    /// Bytes of a reply's body, and of anything else that the guest passes to the host in one call.
+    /// Size of a reply body, and of anything else that the guest passes to the host in one call.
     pub reply_bytes: u64,
-    /// Headers of a reply.
+    /// Number of headers in a reply.
     pub reply_headers: u32,
-    /// Bytes of all header names and values of a reply.
+    /// Total size of the header names and values in a reply.
     pub reply_header_bytes: u32,
-    /// Bytes of log per second, for all instances on one shard together. The excess is dropped and counted. A
-    /// burst of one second's worth is allowed.
+    /// Log bytes per second, shared by all instances on one shard. Excess lines are dropped and counted.
+    /// Bursts of up to one second's worth are allowed.
     pub log_bytes_per_s: u32,
-    /// Bytes of one log line; a longer one is cut.
+    /// Size of a log line. Longer lines are truncated.
     pub log_line_bytes: u32,
-    /// Live component-model handles.
+    /// Number of live component-model handles.
     pub handles: u32,
-    /// Bytes of a key of the workload's state, as the guest knows it.
+    /// Size of a row key, as the guest sees it.
     pub key_bytes: u32,
-    /// Bytes of a value of the workload's state.
+    /// Size of a row value.
     pub value_bytes: u32,
-    /// Keys that one call may change.
+    /// Number of keys that one call may change.
     pub changes: u32,
-    /// Bytes of keys and values that one call may change, all together.
+    /// Total size of the keys and values that one call may change.
     pub batch_bytes: u64,
-    /// Bytes of keys and values that the workload may keep on one shard.
+    /// Total size of the keys and values that the workload may store on one shard.
     pub state_bytes: u64,
 }
 
-/// A limit is outside what a host allows.
+/// The error for a limit outside the allowed range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("limit {name} is {value}; it must be at least {min} and at most {max}")]
 pub struct LimitsError {
-    /// The limit's name.
     pub name: &'static str,
-    /// What was asked for.
+    /// The requested value.
     pub value: u64,
-    /// The least that makes sense.
     pub min: u64,
-    /// The most that a host allows.
     pub max: u64,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
-        let WriteBounds { key_bytes, value_bytes, changes, batch_bytes, state_bytes } =
-            WriteBounds::default();
+        let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes } =
+            WriteLimits::default();
         Limits {
             deadline_ms: 1_000,
             memory_bytes: 64 * MIB,
             // JavaScript engines need about 20,000.
             table_elements: 100_000,
-            // A component made of a Python interpreter has some 60.
+            // A component that embeds a Python interpreter has about 60.
             instances: 100,
             tables: 100,
             reply_bytes: 8 * MIB,
@@ -90,19 +87,16 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// The most memory that a workload may ask for.
+    /// The highest memory limit that a workload can request.
     pub const MEMORY_BYTES_MAX: u64 = 1024 * MIB;
 
-    /// What of them bounds writes.
-    pub fn write_bounds(&self) -> WriteBounds {
+    /// Returns the limits that apply to writes.
+    pub fn write_limits(&self) -> WriteLimits {
         let Limits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, .. } = *self;
-        WriteBounds { key_bytes, value_bytes, changes, batch_bytes, state_bytes }
+        WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes }
     }
 
-    /// Checks each limit against what a host allows.
-    ///
-    /// # Errors
-    /// Names the first limit that is outside.
+    /// Checks that each limit is in the allowed range, and reports the first that is not.
     pub fn check(&self) -> Result<(), LimitsError> {
         let rows: [(&'static str, u64, u64, u64); 16] = [
             ("deadline_ms", self.deadline_ms.into(), 1, 600_000),
@@ -134,12 +128,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn default_limits_are_within_what_a_host_allows() {
+    fn default_limits_are_valid() {
         assert_eq!(Limits::default().check(), Ok(()));
     }
 
     #[test]
-    fn a_limit_outside_is_named() {
+    fn error_names_invalid_limit() {
         let greedy = Limits { memory_bytes: 1 << 40, ..Limits::default() };
         assert_eq!(
             greedy.check().unwrap_err().to_string(),

@@ -1,4 +1,4 @@
-//! What guests log: lines with a level, limited in length and rate.
+//! Guest logging, with limits on line length and rate.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -7,21 +7,21 @@ use std::time::Instant;
 
 use crate::limits::Limits;
 
-/// Bytes of [`LastWords`] that are kept: an exception with some dozen frames.
-const LAST_WORDS_BYTES_MAX: usize = 8 << 10;
-/// The context of what a guest prints to standard error.
+/// The capacity of an [`ErrorTail`]. It fits an exception with a few dozen stack frames.
+const ERROR_TAIL_BYTES_MAX: usize = 8 << 10;
+/// The log context of a guest's stderr output.
 pub(crate) const STDERR: &str = "stderr";
 
-/// How much a guest's line matters.
+/// The severity of a guest's log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
-    /// Values and flow of control.
+    /// Values and control flow.
     Trace,
     /// For debugging the guest.
     Debug,
     /// For monitoring the guest.
     Info,
-    /// A hazard.
+    /// A potential problem.
     Warn,
     /// A serious error.
     Error,
@@ -32,39 +32,38 @@ pub enum LogLevel {
 /// One line of a guest's log.
 #[derive(Debug, Clone, Copy)]
 pub struct GuestLine<'a> {
-    /// How much it matters.
     pub level: LogLevel,
-    /// Any text that groups lines.
+    /// Arbitrary text that groups related lines.
     pub context: &'a str,
-    /// The text, cut to the limit.
+    /// The message, truncated to the line limit.
     pub message: &'a str,
-    /// Lines dropped before this one because the guest was over its rate.
+    /// The number of lines that the rate limit dropped before this one.
     pub dropped: u64,
 }
 
-/// Where a guest's lines go. It is called on the guest's thread: it must not block.
+/// The destination for a guest's log lines. It is called on the guest's thread, so it must not block.
 #[derive(Clone)]
 pub struct LogSink(Arc<dyn Fn(GuestLine<'_>) + Send + Sync>);
 
-/// A log: cuts lines, limits the rate, and counts what it drops.
+/// A log that truncates lines, limits their rate and counts the dropped ones.
 #[derive(Debug)]
 struct GuestLog {
     sink: LogSink,
     line_bytes_max: usize,
     bytes_per_s: u32,
-    /// Bytes that may be written now.
+    /// The bytes currently available under the rate limit.
     credit_bytes: u64,
     refilled_at: Instant,
     dropped: u64,
 }
 
-/// The log of one workload's instances on one shard. The rate applies to all of them together, since each may
-/// live for one request only. Cheap to clone.
+/// The log of all of a workload's instances on one shard. They share one rate limit, because an instance may
+/// live for only one request. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct SharedLog(Arc<Mutex<GuestLog>>);
 
 impl SharedLog {
-    /// A log that sends its lines to `sink`, within these limits.
+    /// Creates a log that sends lines to `sink`, subject to `limits`.
     pub fn new(sink: LogSink, limits: &Limits) -> SharedLog {
         SharedLog(Arc::new(Mutex::new(GuestLog::new(sink, limits))))
     }
@@ -74,73 +73,72 @@ impl SharedLog {
     }
 }
 
-/// The log that an instance writes to: that of the shard for which it runs at the time. Clones are the same.
+/// An instance's handle to the log of the shard that it currently serves. Clones share state.
 #[derive(Debug, Clone)]
-pub(crate) struct InstanceLog(Arc<Mutex<OfInstance>>);
+pub(crate) struct InstanceLog(Arc<Mutex<InstanceLogState>>);
 
 #[derive(Debug)]
-struct OfInstance {
+struct InstanceLogState {
     log: SharedLog,
-    last_words: VecDeque<String>,
-    last_words_bytes: usize,
+    error_tail: VecDeque<String>,
+    error_tail_bytes: usize,
 }
 
-/// The last errors that an instance has logged or printed in its last call, over the rate or not: where languages say what they
-/// have thrown.
+/// The last errors that an instance logged or wrote to stderr in its latest call, including rate-limited
+/// lines. Language runtimes report uncaught exceptions this way.
 #[derive(Debug)]
-pub struct LastWords(pub(crate) InstanceLog);
+pub struct ErrorTail(pub(crate) InstanceLog);
 
-impl LastWords {
-    /// Them, a line each.
+impl ErrorTail {
+    /// Returns the errors, one per line.
     pub fn text(&self) -> String {
-        self.0.lock().last_words.make_contiguous().join("\n")
+        self.0.lock().error_tail.make_contiguous().join("\n")
     }
 }
 
 impl InstanceLog {
     pub(crate) fn new(log: SharedLog) -> InstanceLog {
-        InstanceLog(Arc::new(Mutex::new(OfInstance {
+        InstanceLog(Arc::new(Mutex::new(InstanceLogState {
             log,
-            last_words: VecDeque::new(),
-            last_words_bytes: 0,
+            error_tail: VecDeque::new(),
+            error_tail_bytes: 0,
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, OfInstance> {
+    fn lock(&self) -> MutexGuard<'_, InstanceLogState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets the last words of the call before.
-    pub(crate) fn begin_call(&self) {
-        let mut own = self.lock();
-        own.last_words.clear();
-        own.last_words_bytes = 0;
+    /// Clears the error tail of the previous call.
+    pub(crate) fn start_call(&self) {
+        let mut state = self.lock();
+        state.error_tail.clear();
+        state.error_tail_bytes = 0;
     }
 
-    pub(crate) fn turn_to(&self, log: SharedLog) {
+    pub(crate) fn set_log(&self, log: SharedLog) {
         self.lock().log = log;
     }
 
     pub(crate) fn write(&self, now: Instant, level: LogLevel, context: &str, message: &str) {
-        let mut own = self.lock();
+        let mut state = self.lock();
         if level >= LogLevel::Error || context == STDERR {
-            let line = cut(message, LAST_WORDS_BYTES_MAX - 1);
-            own.last_words_bytes += line.len() + 1;
-            own.last_words.push_back(line.to_owned());
-            while own.last_words_bytes > LAST_WORDS_BYTES_MAX
-                && let Some(oldest) = own.last_words.pop_front()
+            let line = truncate(message, ERROR_TAIL_BYTES_MAX - 1);
+            state.error_tail_bytes += line.len() + 1;
+            state.error_tail.push_back(line.to_owned());
+            while state.error_tail_bytes > ERROR_TAIL_BYTES_MAX
+                && let Some(oldest) = state.error_tail.pop_front()
             {
-                own.last_words_bytes -= oldest.len() + 1;
+                state.error_tail_bytes -= oldest.len() + 1;
             }
         }
-        let log = own.log.clone();
-        drop(own);
+        let log = state.log.clone();
+        drop(state);
         log.write(now, level, context, message);
     }
 }
 
 impl LogSink {
-    /// Sends lines to `sink`.
     pub fn new(sink: impl Fn(GuestLine<'_>) + Send + Sync + 'static) -> LogSink {
         LogSink(Arc::new(sink))
     }
@@ -171,9 +169,9 @@ impl GuestLog {
 
     fn write(&mut self, now: Instant, level: LogLevel, context: &str, message: &str) {
         self.refill(now);
-        let context = cut(context, self.line_bytes_max);
-        let message = cut(message, self.line_bytes_max);
-        // An empty line costs too.
+        let context = truncate(context, self.line_bytes_max);
+        let message = truncate(message, self.line_bytes_max);
+        // Add one so that empty lines are not free.
         let cost = (context.len() + message.len() + 1) as u64;
         match self.credit_bytes.checked_sub(cost) {
             Some(rest) => {
@@ -187,9 +185,9 @@ impl GuestLog {
 
     fn refill(&mut self, now: Instant) {
         let rate = u64::from(self.bytes_per_s);
-        let passed_ms =
+        let elapsed_ms =
             u64::try_from(now.saturating_duration_since(self.refilled_at).as_millis()).unwrap_or(u64::MAX);
-        let earned = rate.saturating_mul(passed_ms) / 1_000;
+        let earned = rate.saturating_mul(elapsed_ms) / 1_000;
         if earned > 0 {
             self.credit_bytes = self.credit_bytes.saturating_add(earned).min(rate);
             self.refilled_at = now;
@@ -197,8 +195,8 @@ impl GuestLog {
     }
 }
 
-/// The longest beginning of the text that fits in the bytes and ends between characters.
-fn cut(text: &str, bytes_max: usize) -> &str {
+/// Returns the longest prefix of `text` that fits in `bytes_max` and ends on a character boundary.
+fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
@@ -210,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_over_its_rate_is_dropped_and_counted() {
+    fn excess_lines_are_dropped_and_counted() {
         let lines = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&lines);
         let sink =

@@ -1,59 +1,60 @@
-//! The memory of all guests of this process together. Each instance has a limit of its own, but thousands of
-//! instances within their limits could use all memory of the machine, and the kernel would end the node.
+//! A process-wide limit on guest memory. Each instance has its own limit, but thousands of instances could
+//! still exhaust the machine's memory, and the kernel would then kill the node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-static OF_PROCESS: Pool = Pool { taken: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
+static PROCESS_POOL: MemoryPool = MemoryPool { used: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
 
 #[derive(Debug)]
-struct Pool {
-    taken: AtomicU64,
+struct MemoryPool {
+    used: AtomicU64,
     bytes_max: AtomicU64,
 }
 
-/// Sets how many bytes of linear memory all guests of this process may have together.
-pub fn bound_memory(bytes: u64) {
-    OF_PROCESS.bytes_max.store(bytes, Ordering::Relaxed);
+/// Sets the limit on the total linear memory of all guests in this process.
+pub fn set_memory_limit(bytes: u64) {
+    PROCESS_POOL.bytes_max.store(bytes, Ordering::Relaxed);
 }
 
-/// Whether more than three quarters of that are used, so that warm instances should be dropped.
-pub fn memory_is_short() -> bool {
-    OF_PROCESS.is_short()
+/// Returns whether guests use more than three quarters of the memory limit, in which case warm instances
+/// should be evicted.
+pub fn is_guest_memory_low() -> bool {
+    PROCESS_POOL.is_low()
 }
 
-/// The part of one instance, released when it is dropped.
+/// One instance's part of the pool. It is released on drop.
 #[derive(Debug)]
-pub(crate) struct Share {
-    pool: &'static Pool,
+pub(crate) struct MemoryReservation {
+    pool: &'static MemoryPool,
     bytes: u64,
 }
 
-impl Default for Share {
-    fn default() -> Share {
-        Share { pool: &OF_PROCESS, bytes: 0 }
+impl Default for MemoryReservation {
+    fn default() -> MemoryReservation {
+        MemoryReservation { pool: &PROCESS_POOL, bytes: 0 }
     }
 }
 
-impl Share {
-    /// Takes more bytes. If there are not enough, returns how many all guests may have.
+impl MemoryReservation {
+    /// Reserves `bytes` more. If the pool is exhausted, returns its limit as the error.
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), u64> {
         let bytes_max = self.pool.bytes_max.load(Ordering::Relaxed);
-        let more = |taken: u64| taken.checked_add(bytes).filter(|taken| *taken <= bytes_max);
-        self.pool.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).map_err(|_| bytes_max)?;
+        let try_add = |used: u64| used.checked_add(bytes).filter(|used| *used <= bytes_max);
+        self.pool.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, try_add).map_err(|_| bytes_max)?;
         self.bytes += bytes;
         Ok(())
     }
 }
 
-impl Drop for Share {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.pool.taken.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.pool.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
-impl Pool {
-    fn is_short(&self) -> bool {
-        self.taken.load(Ordering::Relaxed) > self.bytes_max.load(Ordering::Relaxed) / 4 * 3
+impl MemoryPool {
+    fn is_low(&self) -> bool {
+        self.used.load(Ordering::Relaxed) > self.bytes_max.load(Ordering::Relaxed) / 4 * 3
     }
 }
 
@@ -62,13 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instances_share_what_there_is_and_give_it_back() {
-        static POOL: Pool = Pool { taken: AtomicU64::new(0), bytes_max: AtomicU64::new(100) };
-        let share = || Share { pool: &POOL, bytes: 0 };
-        let (mut one, mut other) = (share(), share());
-        assert_eq!((one.grow(60), other.grow(60), other.grow(30)), (Ok(()), Err(100), Ok(())));
-        assert!(POOL.is_short());
-        drop(one);
-        assert_eq!((POOL.is_short(), other.grow(70), other.grow(1)), (false, Ok(()), Err(100)));
+    fn reservations_share_pool_and_release() {
+        static POOL: MemoryPool = MemoryPool { used: AtomicU64::new(0), bytes_max: AtomicU64::new(100) };
+        let reserve = || MemoryReservation { pool: &POOL, bytes: 0 };
+        let (mut first, mut second) = (reserve(), reserve());
+        assert_eq!((first.grow(60), second.grow(60), second.grow(30)), (Ok(()), Err(100), Ok(())));
+        assert!(POOL.is_low());
+        drop(first);
+        assert_eq!((POOL.is_low(), second.grow(70), second.grow(1)), (false, Ok(()), Err(100)));
     }
 }

@@ -1,108 +1,102 @@
-//! What a host as a whole may use: directories, threads' stacks, the compile child.
+//! Host-wide options: the component directory, stack sizes and the compiler process.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How a host is set up.
+/// The configuration of a host.
 #[derive(Debug, Clone)]
 pub struct HostOptions {
-    /// The directory of components and their compiled code; made, with mode 0700, where it is missing.
+    /// The directory for components and their compiled code. It is created with mode 0700 if it does not
+    /// exist.
     pub directory: PathBuf,
-    /// The program that compiles.
     pub compiler: Compiler,
-    /// What one compilation may use.
-    pub compile: CompileBounds,
-    /// Bytes of stack for a guest's own calls, the same for all guests.
+    /// The limits of one compilation.
+    pub compile: CompileLimits,
+    /// The guest stack size, which is the same for all guests.
     pub stack_bytes: usize,
-    /// How often a running guest yields its thread.
+    /// The interval at which a running guest yields its thread.
     pub tick: Duration,
-    /// Fuel of one call of a shard function; about one unit per WebAssembly instruction, a few hundred
-    /// million a second.
+    /// Fuel for one call of a shard function. One unit is about one WebAssembly instruction, and a guest uses
+    /// a few hundred million per second.
     pub shard_function_fuel: u64,
-    /// Warm instances kept per shard function. Additional callers create instances for themselves.
+    /// Warm instances retained per shard function. Additional concurrent callers create their own.
     pub shard_function_instances: usize,
-    /// Fuel of one run of a weigher.
+    /// Fuel for one run of a weigher.
     pub weigher_fuel: u64,
 }
 
-/// The program that compiles components in a process of its own: it must end in
+/// The program that compiles components in a separate process. It must call
 /// [`compile_child_main`](crate::compile_child_main).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Compiler {
-    /// The executable.
     pub executable: PathBuf,
-    /// Its arguments.
     pub arguments: Vec<OsString>,
 }
 
 impl Compiler {
-    /// The hidden first argument that makes the node's binary a compile child.
+    /// The hidden first argument that makes the node binary run as the compiler process.
     pub const ARGUMENT: &str = "__compile";
 
-    /// This process's own binary with [`Compiler::ARGUMENT`].
-    ///
-    /// # Errors
-    /// Where the system cannot name the running binary.
-    pub fn this_binary() -> std::io::Result<Compiler> {
-        // `/proc/self/exe` stays correct if the file is replaced while the process runs (an upgrade in
-        // place).
+    /// Returns the running executable with [`Compiler::ARGUMENT`].
+    pub fn current_exe() -> std::io::Result<Compiler> {
+        // `/proc/self/exe` stays valid if an in-place upgrade replaces the file while the process runs.
         let link = PathBuf::from("/proc/self/exe");
         let executable = if link.exists() { link } else { std::env::current_exe()? };
         Ok(Compiler { executable, arguments: vec![Compiler::ARGUMENT.into()] })
     }
 }
 
-/// What one compilation may use. A hostile component costs this much, for this long, and nothing else.
+/// The resource limits of one compilation. They cap the cost of a hostile component.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct CompileBounds {
-    /// Bytes of a component.
+pub struct CompileLimits {
+    /// Size of the component.
     pub component_bytes: u64,
-    /// Bytes of compiled code that are taken from the child.
+    /// Size of the compiled code that is read from the child.
     pub output_bytes: u64,
-    /// Bytes of address space of the child.
+    /// Size of the child's address space.
     pub memory_bytes: u64,
-    /// Bytes of memory of the child and this process together: beyond that the child ends, before the kernel
-    /// ends somebody.
-    pub together_bytes: u64,
-    /// Seconds of processor time of the child, all its threads together.
+    /// Combined resident memory of the child and this process. Above this, the child is killed before the
+    /// kernel's OOM killer steps in.
+    pub combined_memory_bytes: u64,
+    /// CPU time of the child across all threads, in seconds.
     pub cpu_s: u64,
-    /// Time from start to end, however busy the machine is.
-    pub wall: Duration,
-    /// Compilations at once; the others wait.
-    pub at_once: usize,
+    /// Wall time, regardless of machine load.
+    pub timeout: Duration,
+    /// Number of concurrent compilations. Further compilations wait.
+    pub concurrency: usize,
 }
 
-impl Default for CompileBounds {
-    fn default() -> CompileBounds {
-        CompileBounds {
-            // The largest kind of component that we know contains a Python interpreter: 18 MB, which compile
-            // to 35 MB. These limits leave several times what that needs.
+impl Default for CompileLimits {
+    fn default() -> CompileLimits {
+        CompileLimits {
+            // The largest known components embed a Python interpreter. They are 18 MB and compile to 35 MB.
+            // These limits allow several times that.
             component_bytes: 64 << 20,
             output_bytes: 128 << 20,
             memory_bytes: 2 << 30,
-            together_bytes: u64::MAX,
+            combined_memory_bytes: u64::MAX,
             cpu_s: 120,
-            // The child has a low priority, so it may take several times as long.
-            wall: Duration::from_secs(180),
-            at_once: 1,
+            // The child runs at low priority, so it may take several times as long on a busy machine.
+            timeout: Duration::from_secs(180),
+            concurrency: 1,
         }
     }
 }
 
 impl HostOptions {
-    /// The defaults, with components under `directory`, compiled by `compiler`.
+    /// Returns the default options for the given component directory and compiler.
     pub fn new(directory: impl Into<PathBuf>, compiler: Compiler) -> HostOptions {
         HostOptions {
             directory: directory.into(),
             compiler,
-            compile: CompileBounds::default(),
+            compile: CompileLimits::default(),
             stack_bytes: 512 << 10,
             tick: Duration::from_millis(2),
-            // About 10 ms at worst, on the thread that routes.
+            // At most about 10 ms, on the thread that routes the call.
             shard_function_fuel: 5_000_000,
             shard_function_instances: 4,
-            // Some seconds at worst, while 10,000 shards usually take about a millisecond.
+            // At most a few seconds. Weighing 10,000 shards usually takes about a millisecond.
             weigher_fuel: 2_000_000_000,
         }
     }

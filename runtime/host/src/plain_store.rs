@@ -1,26 +1,30 @@
-//! `shardloom:shard/store`: the workload's state as the guest has it, key by key and in order.
+//! `shardloom:shard/store`: point reads, writes and ordered scans of the workload's state.
 
 use bytes::Bytes;
-use shardloom_objects::bounds::Refused;
-use shardloom_objects::key_layout::Space;
+use shardloom_objects::key_layout::KeySpace;
+use shardloom_objects::limits::Rejection;
 
 use crate::bindings::shard_handler::shardloom::shard::store;
 use crate::guest::Guest;
-use crate::stage::Closed;
+use crate::transaction_slot::TransactionClosed;
 use store::StoreError;
 
 impl store::Host for Guest {
     fn get(&mut self, key: Vec<u8>) -> wasmtime::Result<Option<Vec<u8>>> {
-        let value = self.stage.within(|transaction| transaction.get(&Space::plain(), &key))??;
+        let value = self.transaction.with(|transaction| transaction.get(&KeySpace::plain(), &key))??;
         Ok(value.map(Vec::from))
     }
 
     fn set(&mut self, key: Vec<u8>, value: Vec<u8>) -> wasmtime::Result<Result<(), StoreError>> {
-        Ok(taken(self.stage.within(|transaction| transaction.set(&Space::plain(), &key, value))?))
+        Ok(to_store_result(
+            self.transaction.with(|transaction| transaction.set(&KeySpace::plain(), &key, value))?,
+        ))
     }
 
     fn delete(&mut self, key: Vec<u8>) -> wasmtime::Result<Result<(), StoreError>> {
-        Ok(taken(self.stage.within(|transaction| transaction.delete(&Space::plain(), &key))?))
+        Ok(to_store_result(
+            self.transaction.with(|transaction| transaction.delete(&KeySpace::plain(), &key))?,
+        ))
     }
 
     fn scan(
@@ -30,26 +34,29 @@ impl store::Host for Guest {
         limit: u32,
     ) -> wasmtime::Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let (end, limit) = (end.as_deref(), limit as usize);
-        let page =
-            self.stage.within(|transaction| transaction.scan(&Space::plain(), &start, end, limit))??;
+        let page = self
+            .transaction
+            .with(|transaction| transaction.scan(&KeySpace::plain(), &start, end, limit))??;
         let bytes = |(key, value): (Bytes, Bytes)| (Vec::from(key), Vec::from(value));
         Ok(page.rows.into_iter().map(bytes).collect())
     }
 }
 
-/// Whether a change was accepted. A read that fails has no error to return, so it traps.
-pub(crate) fn taken(result: Result<Result<(), Refused>, Closed>) -> Result<(), StoreError> {
-    result.map_err(|Closed| StoreError::Closed)?.map_err(StoreError::from)
+/// Converts the result of a write for the guest. Reads have no error type, so a failed read traps instead.
+pub(crate) fn to_store_result(
+    result: Result<Result<(), Rejection>, TransactionClosed>,
+) -> Result<(), StoreError> {
+    result.map_err(|TransactionClosed| StoreError::Closed)?.map_err(StoreError::from)
 }
 
-impl From<Refused> for StoreError {
-    fn from(refused: Refused) -> StoreError {
-        match refused {
-            // The interface has no other case with words.
-            Refused::TooLarge(words) | Refused::Invalid(words) | Refused::NotGranted(words) => {
-                StoreError::TooLarge(words)
+impl From<Rejection> for StoreError {
+    fn from(rejection: Rejection) -> StoreError {
+        match rejection {
+            // This is the only variant in the interface that carries a message.
+            Rejection::TooLarge(message) | Rejection::Invalid(message) | Rejection::NotGranted(message) => {
+                StoreError::TooLarge(message)
             }
-            Refused::Quota(_) => StoreError::QuotaExceeded,
+            Rejection::Quota(_) => StoreError::QuotaExceeded,
         }
     }
 }

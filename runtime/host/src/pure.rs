@@ -1,49 +1,50 @@
-//! What shard functions and weighers have in common: no imports, fuel, and bounds on memory.
+//! The shared setup of shard functions and weighers: no imports, fuel metering and memory limits.
 
 use wasmtime::component::Linker;
 use wasmtime::{Engine, Store, Trap};
 
-use crate::bounds::{Bounds, CallBounds};
+use crate::limiter::{CallLimits, StoreLimiter};
 use crate::limits::Limits;
-use crate::stop::{LimitHit, trap_words};
+use crate::stop::{LimitHit, trap_message};
 
-/// Bytes that a pure component may hand over: a weight for each of 100,000 shards, or the words of a refusal.
-const HAND_OVER_BYTES: usize = 1 << 20;
+/// Maximum bytes that a pure component may return. This fits the weights of 100,000 shards, or an error
+/// message.
+const HOSTCALL_BYTES: usize = 1 << 20;
 
-/// The state of a pure component's store: its bounds.
-pub(crate) type PureStore = Store<Bounds>;
+/// The store of a pure component. Its only data is the limiter.
+pub(crate) type PureStore = Store<StoreLimiter>;
 
-/// Why a pure component gave no answer.
+/// The reason why a pure component returned no result.
 #[derive(Debug)]
-pub(crate) enum PureStop {
+pub(crate) enum PureError {
     Fuel,
     Limit(LimitHit),
     Trap(String),
 }
 
-/// A linker that grants nothing. `loads` has types only, and types are not linked.
-pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Bounds>> {
+/// Creates a linker that provides no functions. `loads` contains only types, which need no linking.
+pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreLimiter>> {
     let mut linker = Linker::new(engine);
     linker.instance("shardloom:shard/loads@0.1.0")?;
     Ok(linker)
 }
 
-/// A store with that much fuel, and memory as a workload has by default.
+/// Creates a store with the given fuel and a workload's default memory limits.
 pub(crate) fn store(engine: &Engine, fuel: u64) -> wasmtime::Result<PureStore> {
     let limits = Limits::default();
-    let mut store = Store::new(engine, Bounds::new(&limits));
-    store.limiter(|bounds| bounds);
+    let mut store = Store::new(engine, StoreLimiter::new(&limits));
+    store.limiter(|limiter| limiter);
     store.set_fuel(fuel)?;
-    CallBounds { hand_over_bytes: HAND_OVER_BYTES, handles: limits.handles as usize }.apply(&mut store);
+    CallLimits { hostcall_bytes: HOSTCALL_BYTES, handles: limits.handles as usize }.apply(&mut store);
     Ok(store)
 }
 
-impl PureStop {
-    pub(crate) fn of(error: &wasmtime::Error, bounds: &Bounds) -> PureStop {
-        match (error.downcast_ref::<Trap>(), bounds.hit()) {
-            (Some(Trap::OutOfFuel), _) => PureStop::Fuel,
-            (_, Some(hit)) => PureStop::Limit(hit),
-            (_, None) => PureStop::Trap(trap_words(error)),
+impl PureError {
+    pub(crate) fn from_error(error: &wasmtime::Error, limiter: &StoreLimiter) -> PureError {
+        match (error.downcast_ref::<Trap>(), limiter.hit()) {
+            (Some(Trap::OutOfFuel), _) => PureError::Fuel,
+            (_, Some(hit)) => PureError::Limit(hit),
+            (_, None) => PureError::Trap(trap_message(error)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A shard function: key to shard, with fuel, from any thread.
+//! Runs shard functions, which map a key to a shard. They are fuel-metered and callable from any thread.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,71 +7,70 @@ use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use crate::bindings::shard_function as wit;
-use crate::bounds::Bounds;
 use crate::digest::Digest;
+use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
-use crate::pure::{self, PureStop, PureStore};
+use crate::pure::{self, PureError, PureStore};
 use crate::stop::LimitHit;
 
-/// A shard function that can be called from any thread; cheap to clone.
+/// A shard function that can be called from any thread. Cheap to clone.
 ///
-/// A few instances are kept warm. A function must not answer from what it remembers;
-/// [`ShardFunction::check_steady`] finds obvious cases.
+/// A few instances are kept warm. The function's result must not depend on earlier calls.
+/// [`ShardFunction::check_deterministic`] detects obvious violations.
 #[derive(Clone)]
-pub struct ShardFunction(Arc<Inner>);
+pub struct ShardFunction(Arc<ShardFunctionInner>);
 
-struct Inner {
+struct ShardFunctionInner {
     digest: Digest,
-    pre: wit::ShardFunctionPre<Bounds>,
+    pre: wit::ShardFunctionPre<StoreLimiter>,
     fuel: u64,
-    warm: Mutex<Vec<Instance>>,
+    warm: Mutex<Vec<ShardFunctionInstance>>,
     warm_max: usize,
 }
 
-struct Instance {
+struct ShardFunctionInstance {
     store: PureStore,
     exports: wit::ShardFunction,
 }
 
-/// The function gave no shard.
+/// The reason why a shard function returned no valid shard.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ShardFunctionError {
-    /// It used up its fuel.
+    /// The function ran out of fuel.
     #[error("the shard function ran out of fuel ({0} units)")]
     Fuel(u64),
-    /// It went over a limit.
+    /// The function exceeded a limit.
     #[error("the shard function exceeded a limit: {0}")]
     Limit(LimitHit),
-    /// It trapped.
+    /// The function trapped.
     #[error("the shard function trapped: {0}")]
     Trap(String),
-    /// It named a shard that the cluster does not have.
+    /// The function returned a shard that does not exist.
     #[error("the shard function returned {answer}, but there are only {count} shards")]
     OutOfRange {
-        /// What it answered.
+        /// The returned shard.
         answer: u32,
-        /// How many shards there are.
+        /// The number of shards.
         count: u32,
     },
-    /// It gave two answers for one key.
+    /// The function returned different shards for the same key.
     #[error(
         "the shard function is not deterministic: with {count} shards, it mapped key {key:?} to shard \
          {first} and then to shard {second}"
     )]
-    Unsteady {
-        /// The key.
+    Nondeterministic {
         key: String,
-        /// How many shards.
+        /// The number of shards.
         count: u32,
-        /// What it answered first.
+        /// The first result.
         first: u32,
-        /// What it answered later.
+        /// The second result.
         second: u32,
     },
 }
 
 impl ShardFunction {
-    /// Links a component; fails where its types are not those of the world.
+    /// Links a component. Fails if its types do not match the world.
     pub(crate) fn new(
         digest: Digest,
         engine: &Engine,
@@ -79,7 +78,7 @@ impl ShardFunction {
         options: &HostOptions,
     ) -> wasmtime::Result<ShardFunction> {
         let pre = wit::ShardFunctionPre::new(pure::linker(engine)?.instantiate_pre(component)?)?;
-        Ok(ShardFunction(Arc::new(Inner {
+        Ok(ShardFunction(Arc::new(ShardFunctionInner {
             digest,
             pre,
             fuel: options.shard_function_fuel,
@@ -88,95 +87,101 @@ impl ShardFunction {
         })))
     }
 
-    /// The component's digest.
     pub fn digest(&self) -> &Digest {
         &self.0.digest
     }
 
-    /// The shard, below `count`, that the key belongs to.
-    ///
-    /// # Errors
-    /// See [`ShardFunctionError`]; the next call is not affected.
+    /// Returns the shard for `key`, which is less than `count`. An error does not affect later calls.
     pub fn shard_of(&self, key: &str, count: u32) -> Result<u32, ShardFunctionError> {
         let warm = self.0.warm.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let mut instance = match warm {
             Some(instance) => instance,
             None => self.instantiate()?,
         };
-        // An instance that fails is dropped here.
-        let answer = self.ask(&mut instance, key, count)?;
+        // On an error, the instance is dropped here.
+        let shard = self.evaluate(&mut instance, key, count)?;
         let mut warm = self.0.warm.lock().unwrap_or_else(PoisonError::into_inner);
         if warm.len() < self.0.warm_max {
             warm.push(instance);
         }
-        Ok(answer)
+        Ok(shard)
     }
 
-    /// Asks two instances for the same keys in opposite orders, so that answers which depend on earlier
-    /// questions are noticed.
+    /// Evaluates the same keys on two instances in opposite orders, to detect results that depend on earlier
+    /// calls.
     ///
-    /// # Errors
-    /// The first key with two answers. A key that fails, fails for its callers only.
-    pub fn check_steady(&self) -> Result<(), ShardFunctionError> {
+    /// Reports the first key with two different results. A key that fails is ignored here, because it only
+    /// affects its own callers.
+    pub fn check_deterministic(&self) -> Result<(), ShardFunctionError> {
         const KEYS: [&str; 8] =
             ["", "a", "b", "tenant:1", "tenant/2", "é", "0123456789abcdef", "key with spaces"];
         const COUNTS: [u32; 3] = [1, 7, 1024];
-        let questions: Vec<(&str, u32)> =
+        let inputs: Vec<(&str, u32)> =
             KEYS.iter().flat_map(|key| COUNTS.map(|count| (*key, count))).collect();
-        let first = self.ask_all(questions.iter().copied())?;
-        let mut second = self.ask_all(questions.iter().rev().copied())?;
+        let first = self.evaluate_all(inputs.iter().copied())?;
+        let mut second = self.evaluate_all(inputs.iter().rev().copied())?;
         second.reverse();
-        for ((key, count), pair) in questions.into_iter().zip(first.into_iter().zip(second)) {
+        for ((key, count), pair) in inputs.into_iter().zip(first.into_iter().zip(second)) {
             if let (Some(first), Some(second)) = pair
                 && first != second
             {
-                return Err(ShardFunctionError::Unsteady { key: key.to_owned(), count, first, second });
+                return Err(ShardFunctionError::Nondeterministic {
+                    key: key.to_owned(),
+                    count,
+                    first,
+                    second,
+                });
             }
         }
         Ok(())
     }
 
-    fn ask_all<'a>(
+    fn evaluate_all<'a>(
         &self,
-        questions: impl Iterator<Item = (&'a str, u32)>,
+        inputs: impl Iterator<Item = (&'a str, u32)>,
     ) -> Result<Vec<Option<u32>>, ShardFunctionError> {
         let mut instance = self.instantiate()?;
-        let mut answers = Vec::new();
-        for (key, count) in questions {
-            let answer = self.ask(&mut instance, key, count);
-            if !matches!(answer, Ok(_) | Err(ShardFunctionError::OutOfRange { .. })) {
+        let mut shards = Vec::new();
+        for (key, count) in inputs {
+            let result = self.evaluate(&mut instance, key, count);
+            if !matches!(result, Ok(_) | Err(ShardFunctionError::OutOfRange { .. })) {
                 instance = self.instantiate()?;
             }
-            answers.push(answer.ok());
+            shards.push(result.ok());
         }
-        Ok(answers)
+        Ok(shards)
     }
 
-    fn ask(&self, instance: &mut Instance, key: &str, count: u32) -> Result<u32, ShardFunctionError> {
-        let Instance { store, exports } = instance;
-        store.data_mut().forget_hit();
+    fn evaluate(
+        &self,
+        instance: &mut ShardFunctionInstance,
+        key: &str,
+        count: u32,
+    ) -> Result<u32, ShardFunctionError> {
+        let ShardFunctionInstance { store, exports } = instance;
+        store.data_mut().clear_hit();
         let answer = store
             .set_fuel(self.0.fuel)
             .and_then(|()| exports.call_shard_of(&mut *store, key, count))
-            .map_err(|error| self.explain(&error, store.data()))?;
+            .map_err(|error| self.classify_error(&error, store.data()))?;
         if answer < count { Ok(answer) } else { Err(ShardFunctionError::OutOfRange { answer, count }) }
     }
 
-    fn instantiate(&self) -> Result<Instance, ShardFunctionError> {
+    fn instantiate(&self) -> Result<ShardFunctionInstance, ShardFunctionError> {
         let engine = self.0.pre.engine();
         let mut store =
             pure::store(engine, self.0.fuel).map_err(|error| ShardFunctionError::Trap(error.to_string()))?;
         match self.0.pre.instantiate(&mut store) {
-            Ok(exports) => Ok(Instance { store, exports }),
-            Err(error) => Err(self.explain(&error, store.data())),
+            Ok(exports) => Ok(ShardFunctionInstance { store, exports }),
+            Err(error) => Err(self.classify_error(&error, store.data())),
         }
     }
 
-    fn explain(&self, error: &wasmtime::Error, bounds: &Bounds) -> ShardFunctionError {
-        match PureStop::of(error, bounds) {
-            PureStop::Fuel => ShardFunctionError::Fuel(self.0.fuel),
-            PureStop::Limit(hit) => ShardFunctionError::Limit(hit),
-            PureStop::Trap(text) => ShardFunctionError::Trap(text),
+    fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> ShardFunctionError {
+        match PureError::from_error(error, limiter) {
+            PureError::Fuel => ShardFunctionError::Fuel(self.0.fuel),
+            PureError::Limit(hit) => ShardFunctionError::Limit(hit),
+            PureError::Trap(text) => ShardFunctionError::Trap(text),
         }
     }
 }

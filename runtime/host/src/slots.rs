@@ -1,8 +1,8 @@
-//! How many instances the process may hold. The kernel limits the memory mappings of a process, and each
-//! instance needs some.
+//! Limits the number of instances in the process. Each instance needs several memory mappings, and the kernel
+//! limits the mappings per process.
 //!
-//! If the process reached that limit, the next allocation or thread of the node would fail and end it. So
-//! instances are counted over all hosts of the process, and refused well before.
+//! At the kernel's limit, the node's next allocation or thread spawn would fail and crash it. Instances are
+//! therefore counted across all hosts in the process, and rejected well before that point.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,47 +10,46 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Mappings reserved per instance. Guests in C and Rust need up to seven; the rest is for the node itself.
 const MAPPINGS_PER_INSTANCE: usize = 10;
 
-/// What Linux allows a process unless told otherwise.
+/// The Linux default for `vm.max_map_count`.
 const MAPPINGS_MAX_DEFAULT: usize = 65_530;
 
-/// The instances of this process.
-static PLACES: Places = Places(AtomicUsize::new(0));
+static SLOTS: SlotCounter = SlotCounter(AtomicUsize::new(0));
 
-/// How many there are.
+/// The number of slots in use.
 #[derive(Debug)]
-struct Places(AtomicUsize);
+struct SlotCounter(AtomicUsize);
 
-/// The most handler instances that this process may hold at once, by the kernel's `vm.max_map_count`.
+/// Returns the maximum number of handler instances in this process, derived from `vm.max_map_count`.
 ///
-/// Warm instances should be dropped before this limit is reached. Beyond it none is created.
+/// Warm instances should be evicted before this limit is reached, because instantiation fails beyond it.
 pub fn instances_max() -> usize {
     static MAX: OnceLock<usize> = OnceLock::new();
     *MAX.get_or_init(|| {
-        let told = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok();
-        let mappings_max = told.and_then(|text| text.trim().parse().ok()).unwrap_or(MAPPINGS_MAX_DEFAULT);
+        let sysctl = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok();
+        let mappings_max = sysctl.and_then(|text| text.trim().parse().ok()).unwrap_or(MAPPINGS_MAX_DEFAULT);
         (mappings_max / MAPPINGS_PER_INSTANCE).max(1)
     })
 }
 
-/// The slot of one instance, released when it is dropped.
+/// The slot of one instance. It is released on drop.
 #[derive(Debug)]
-pub(crate) struct Slot(&'static Places);
+pub(crate) struct InstanceSlot(&'static SlotCounter);
 
-impl Slot {
-    /// Takes a slot; none if the process is full.
-    pub(crate) fn take() -> Option<Slot> {
-        PLACES.take(instances_max())
+impl InstanceSlot {
+    /// Acquires a slot, or returns `None` if the process is at its limit.
+    pub(crate) fn try_acquire() -> Option<InstanceSlot> {
+        SLOTS.try_acquire(instances_max())
     }
 }
 
-impl Places {
-    fn take(&'static self, max: usize) -> Option<Slot> {
-        let one_more = |taken: usize| (taken < max).then_some(taken + 1);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| Slot(self))
+impl SlotCounter {
+    fn try_acquire(&'static self, max: usize) -> Option<InstanceSlot> {
+        let increment = |used: usize| (used < max).then_some(used + 1);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok().map(|_| InstanceSlot(self))
     }
 }
 
-impl Drop for Slot {
+impl Drop for InstanceSlot {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -61,11 +60,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_process_gives_no_place_until_one_is_given_back() {
-        static PLACES: Places = Places(AtomicUsize::new(0));
-        let slots: Vec<Slot> = std::iter::from_fn(|| PLACES.take(3)).collect();
+    fn slots_are_limited_and_released() {
+        static COUNTER: SlotCounter = SlotCounter(AtomicUsize::new(0));
+        let slots: Vec<InstanceSlot> = std::iter::from_fn(|| COUNTER.try_acquire(3)).collect();
         assert_eq!(slots.len(), 3);
         drop(slots);
-        assert!(PLACES.take(1).is_some());
+        assert!(COUNTER.try_acquire(1).is_some());
     }
 }

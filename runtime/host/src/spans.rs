@@ -1,7 +1,7 @@
-//! `wasi:otel`: what a guest adds to the trace of its call.
+//! `wasi:otel`: lets a guest add spans to the trace of its call.
 //!
-//! The interface is a draft, and changes: its functions are linked under whichever version a component names, by the types below. A guest adds to
-//! the trace of the call under way, and to no other.
+//! The interface is an unstable draft, so its functions are linked under whichever version a component
+//! imports, using the types below. A guest can only add to the trace of the current call.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,13 +10,14 @@ use wasmtime::component::{ComponentType, Lift, LinkerInstance, Lower, flags};
 use crate::call_trace::{CallTrace, GuestSpan};
 use crate::guest::Guest;
 
-/// Attributes of a span that are kept.
+/// Maximum attributes retained per span.
 const ATTRIBUTES_MAX: usize = 32;
-/// Letters that are kept of a name or a value.
-const LETTERS_MAX: usize = 1_000;
+/// Maximum characters retained per name or value.
+const CHARS_MAX: usize = 1_000;
 
-/// Its parts: trace, span and flags. Without a trace all of it is zeros, as the specification has it.
-fn context(call: &CallTrace) -> SpanContext {
+/// Parses the call's `traceparent` into trace ID, span ID and flags. Without a trace they are all zeros, as
+/// the specification requires.
+fn span_context(call: &CallTrace) -> SpanContext {
     let parts: Vec<&str> = call.traceparent.as_deref().unwrap_or_default().split('-').collect();
     let (trace, span, sampled) = match parts[..] {
         [_, trace, span, flags] => (trace.to_owned(), span.to_owned(), flags.ends_with(['1', '3'])),
@@ -62,7 +63,7 @@ struct Datetime {
 struct Attribute {
     #[component(name = "key")]
     key: String,
-    /// As JSON.
+    /// JSON-encoded.
     #[component(name = "value")]
     value: String,
 }
@@ -161,43 +162,45 @@ struct SpanData {
     dropped_links: u32,
 }
 
-/// Links the interface, by both names that one of its functions has had.
+/// Links the interface. One function was renamed between drafts, and is linked under both names.
 pub(crate) fn link(instance: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     instance.func_wrap("on-start", |_, (_,): (SpanContext,)| Ok(()))?;
     instance.func_wrap("on-end", |mut store, (span,): (SpanData,)| {
-        store.data_mut().ended(span);
+        store.data_mut().record_span(span);
         Ok(())
     })?;
     for name in ["current-span-context", "outer-span-context"] {
-        instance.func_wrap(name, |store, (): ()| Ok((context(&store.data().trace),)))?;
+        instance.func_wrap(name, |store, (): ()| Ok((span_context(&store.data().trace),)))?;
     }
     Ok(())
 }
 
 impl Guest {
-    fn ended(&mut self, span: SpanData) {
-        let (Some(take), Some(traceparent)) = (&self.spans.0, &self.trace.traceparent) else { return };
-        let Some(left) = self.trace.left.checked_sub(1) else { return };
-        self.trace.left = left;
-        let cut = |text: String| text.chars().take(LETTERS_MAX).collect::<String>();
+    fn record_span(&mut self, span: SpanData) {
+        let (Some(sink), Some(traceparent)) = (&self.spans.0, &self.trace.traceparent) else { return };
+        let Some(left) = self.trace.spans_left.checked_sub(1) else { return };
+        self.trace.spans_left = left;
+        let truncate = |text: String| text.chars().take(CHARS_MAX).collect::<String>();
         let attributes = span.attributes.into_iter().take(ATTRIBUTES_MAX);
-        take(GuestSpan {
+        sink(GuestSpan {
             traceparent: traceparent.clone(),
             id: span.span_context.span_id,
             parent: span.parent_span_id,
-            name: cut(span.name),
-            time: (at(span.start_time), at(span.end_time)),
-            attributes: attributes.map(|one| (cut(one.key), cut(one.value))).collect(),
+            name: truncate(span.name),
+            time: (to_system_time(span.start_time), to_system_time(span.end_time)),
+            attributes: attributes
+                .map(|attribute| (truncate(attribute.key), truncate(attribute.value)))
+                .collect(),
             error: match span.status {
-                Status::Error(words) => Some(cut(words)),
+                Status::Error(message) => Some(truncate(message)),
                 Status::Unset | Status::Ok => None,
             },
         });
     }
 }
 
-fn at(time: Datetime) -> SystemTime {
-    // A guest may say any time.
+fn to_system_time(time: Datetime) -> SystemTime {
+    // Clamp the time, because the guest can pass any value.
     let since = Duration::new(time.seconds.min(u64::from(u32::MAX)), time.nanoseconds.min(999_999_999));
     SystemTime::UNIX_EPOCH + since
 }

@@ -1,65 +1,64 @@
-//! Why a guest was stopped: a trap, a limit, or the time.
+//! The reasons for stopping a guest: a trap, an exceeded limit or a timeout.
 
 use std::fmt;
 
 use wasmtime::{Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
-/// Bytes of a guest's backtrace, and of the text of a refusal, that are kept.
+/// Maximum bytes retained of a guest's backtrace or error message.
 const TEXT_BYTES_MAX: usize = 8 << 10;
 
-/// A trap, and where in the guest it happened.
+/// A trap and its backtrace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GuestTrap {
-    /// The trap in one line.
+    /// A one-line description of the trap.
     pub reason: String,
-    /// The guest's stack, one frame a line; may be empty.
+    /// The guest's stack, one frame per line. May be empty.
     pub backtrace: String,
 }
 
-/// Which limit a guest went over.
+/// The limit that a guest exceeded. Each variant holds the value of the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LimitHit {
-    /// Linear memory; the bytes allowed.
+    /// Bytes of linear memory.
     Memory(u64),
-    /// Linear memory of all guests of the node together; the bytes allowed. Not necessarily the fault of this
-    /// guest.
-    MemoryOfAll(u64),
-    /// Elements of tables; the number allowed.
+    /// Total bytes of linear memory of all guests on the node. This guest is not necessarily at fault.
+    TotalMemory(u64),
+    /// Table elements.
     Tables(u32),
-    /// The stack; the bytes allowed.
+    /// Bytes of stack.
     Stack(u64),
-    /// What it passes to the host in one call, above all its reply; the bytes allowed.
+    /// Bytes passed to the host in one call, mainly the reply.
     Reply(u64),
-    /// Headers of its reply; the number allowed.
+    /// Number of reply headers.
     ReplyHeaders(u32),
-    /// Bytes of its reply's headers; the bytes allowed.
+    /// Total bytes of reply headers.
     ReplyHeaderBytes(u32),
 }
 
-/// Which time ran out.
+/// The time limit that expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TimeoutKind {
-    /// The guest's own run time; the milliseconds allowed.
+    /// The guest's own run time, with the limit in milliseconds.
     RunTime(u32),
-    /// The deadline of the request came while the guest ran.
+    /// The request deadline passed while the guest was running.
     Deadline,
 }
 
-/// Why wasmtime ended a guest.
+/// The reason why wasmtime stopped a guest.
 #[derive(Debug)]
 pub(crate) enum StopReason {
     Timeout(TimeoutKind),
     Limit(LimitHit),
     Trap(GuestTrap),
-    /// No trap: the host itself failed.
+    /// A host failure, as opposed to a trap.
     Host(String),
 }
 
 impl StopReason {
-    /// Reads the reason from the error alone. The caller must first consider which limits the guest reached
-    /// before it, and how large they are.
-    pub(crate) fn of(error: &wasmtime::Error, stack_bytes: u64, hand_over_bytes: u64) -> StopReason {
+    /// Derives the reason from the error alone. The caller must also check whether the guest hit a limit
+    /// before the error, and supplies the values of the limits.
+    pub(crate) fn from_error(error: &wasmtime::Error, stack_bytes: u64, hostcall_bytes: u64) -> StopReason {
         let trap = error.downcast_ref::<Trap>();
         if trap == Some(&Trap::StackOverflow) {
             return StopReason::Limit(LimitHit::Stack(stack_bytes));
@@ -68,15 +67,15 @@ impl StopReason {
             let reason = format!("exited with status {status}");
             return StopReason::Trap(GuestTrap { reason, backtrace: String::new() });
         }
-        // wasmtime has no type for this error. A test would notice if its text changed.
+        // wasmtime has no type for this error. A test fails if its text changes.
         if error.root_cause().to_string().contains("fuel allocated for hostcalls") {
-            return StopReason::Limit(LimitHit::Reply(hand_over_bytes));
+            return StopReason::Limit(LimitHit::Reply(hostcall_bytes));
         }
         match (trap, error.downcast_ref::<WasmBacktrace>()) {
-            (None, None) => StopReason::Host(cut(format!("{error:#}"))),
+            (None, None) => StopReason::Host(truncate(format!("{error:#}"))),
             (_, backtrace) => StopReason::Trap(GuestTrap {
-                reason: trap_words(error),
-                backtrace: backtrace.map(|backtrace| cut(backtrace.to_string())).unwrap_or_default(),
+                reason: trap_message(error),
+                backtrace: backtrace.map(|backtrace| truncate(backtrace.to_string())).unwrap_or_default(),
             }),
         }
     }
@@ -86,7 +85,7 @@ impl fmt::Display for LimitHit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LimitHit::Memory(bytes) => write!(f, "memory ({bytes} bytes)"),
-            LimitHit::MemoryOfAll(bytes) => write!(
+            LimitHit::TotalMemory(bytes) => write!(
                 f,
                 "total memory of the node's instances ({bytes} bytes, `limits.guests_memory_bytes_max`)"
             ),
@@ -108,14 +107,14 @@ impl fmt::Display for TimeoutKind {
     }
 }
 
-/// The trap in words, without wasmtime's own prefix.
-pub(crate) fn trap_words(error: &wasmtime::Error) -> String {
-    let words = error.root_cause().to_string();
-    cut(words.strip_prefix("wasm trap: ").map(str::to_owned).unwrap_or(words))
+/// Returns the trap message without wasmtime's prefix.
+pub(crate) fn trap_message(error: &wasmtime::Error) -> String {
+    let message = error.root_cause().to_string();
+    truncate(message.strip_prefix("wasm trap: ").map(str::to_owned).unwrap_or(message))
 }
 
-/// The beginning of a text that a guest may have influenced.
-pub(crate) fn cut(mut text: String) -> String {
+/// Truncates text that a guest may have influenced.
+pub(crate) fn truncate(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     text
 }

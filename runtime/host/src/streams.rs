@@ -1,4 +1,4 @@
-//! The bodies of a call that are streamed: how a request's body arrives, and how a response's body leaves.
+//! Types for the streamed request and response bodies of a call.
 
 use std::time::Duration;
 
@@ -9,56 +9,56 @@ use wasmtime_wasi_http::Error as WasiError;
 
 use crate::call::CallError;
 
-/// The body of a request, as it comes.
+/// A streamed request body.
 pub type IncomingBody = UnsyncBoxBody<Bytes, BodyError>;
 
-/// Both bodies of one call.
+/// The request and response bodies of one call.
 #[derive(Debug)]
-pub struct Streams {
-    /// What the caller sends.
+pub struct BodyStreams {
+    /// The request body.
     pub body: IncomingBody,
-    /// Where the response's body is sent. Its capacity is how far the guest may be ahead of the caller.
-    /// Dropping the other end ends the guest.
-    pub parts: mpsc::Sender<Part>,
-    /// How long the response's body may make no progress, on either side.
+    /// The channel for the response body. Its capacity determines how far the guest can run ahead of the
+    /// caller. Dropping the receiver stops the guest.
+    pub parts: mpsc::Sender<BodyPart>,
+    /// The idle timeout of the response body. It applies to both the guest and the caller.
     pub idle_max: Duration,
 }
 
-/// A part of a response's body. A body that ends without [`Part::End`] is incomplete.
+/// A part of a response body. A body that ends without [`BodyPart::End`] is incomplete.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Part {
-    /// Bytes of it.
+pub enum BodyPart {
+    /// A chunk of data.
     Data(Bytes),
-    /// Fields behind it; only its end follows.
+    /// The trailers. Only `End` can follow.
     Trailers(Vec<(String, String)>),
-    /// It is complete.
+    /// The end of a complete body.
     End,
 }
 
-/// Why a request's body ended early.
+/// The reason why a request body ended early.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// Nothing has arrived for too long.
+    /// No data arrived within the idle timeout.
     #[error("no data received for {} s", .0.as_secs())]
     Idle(Duration),
-    /// The caller has disconnected, or sends an invalid body.
+    /// The caller disconnected or sent an invalid body.
     #[error("{0}")]
-    Broken(String),
+    Aborted(String),
 }
 
-/// Why a streamed response is incomplete.
+/// The reason why a streamed response is incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum ResponseStreamError {
     /// The guest failed.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The caller has disconnected.
+    /// The caller disconnected.
     #[error("the caller disconnected")]
-    CallerGone,
-    /// The caller does not read what is ready.
+    CallerDisconnected,
+    /// The caller stopped reading.
     #[error("the caller has not read any data for {} s", .0.as_secs())]
     CallerIdle(Duration),
-    /// The guest neither continues nor ends.
+    /// The guest stopped making progress without finishing.
     #[error("the component has made no progress for {} s", .0.as_secs())]
     GuestIdle(Duration),
 }
@@ -67,7 +67,7 @@ impl From<BodyError> for WasiError {
     fn from(error: BodyError) -> WasiError {
         match error {
             BodyError::Idle(_) => WasiError::ConnectionReadTimeout,
-            BodyError::Broken(_) => WasiError::ConnectionTerminated,
+            BodyError::Aborted(_) => WasiError::ConnectionTerminated,
         }
     }
 }

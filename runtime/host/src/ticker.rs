@@ -1,7 +1,7 @@
-//! The clock of the guests: a thread that increments the engines' epochs, so that running guests yield.
+//! A thread that increments the engines' epochs on every tick, so that running guests yield.
 //!
-//! When no guest has run for a while the thread sleeps until the next call wakes it. So an idle host costs
-//! nothing, and a busy one does not have to wake a thread with every call.
+//! When no guest has run for a while, the thread parks until the next call. An idle host therefore costs
+//! nothing, and a busy host does not have to wake a thread for every call.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use wasmtime::Engine;
 
-/// Ticks without any guest after which the thread sleeps.
+/// The number of idle ticks after which the thread parks.
 const IDLE_TICKS: u32 = 50;
 
 #[derive(Debug)]
@@ -23,37 +23,37 @@ pub(crate) struct Ticker {
 
 #[derive(Debug, Default)]
 struct TickerState {
-    /// Running guests.
+    /// The number of running guests.
     running: AtomicUsize,
     asleep: AtomicBool,
     stop: AtomicBool,
 }
 
-/// The clock ticks while this exists.
+/// Keeps the ticker running until dropped.
 #[derive(Debug)]
-pub(crate) struct Ticking<'a>(&'a TickerState);
+pub(crate) struct TickGuard<'a>(&'a TickerState);
 
 impl Ticker {
     pub(crate) fn start(engines: Vec<Engine>, tick: Duration) -> io::Result<Ticker> {
         let state = Arc::new(TickerState::default());
-        let seen = Arc::clone(&state);
+        let shared = Arc::clone(&state);
         let handle = thread::Builder::new()
             .name("guest-clock".to_owned())
-            .spawn(move || run(&engines, tick, &seen))?;
+            .spawn(move || run(&engines, tick, &shared))?;
         Ok(Ticker { state, thread: handle.thread().clone(), handle: Some(handle) })
     }
 
-    /// Makes sure that the clock ticks until the guard is dropped.
-    pub(crate) fn keep_ticking(&self) -> Ticking<'_> {
+    /// Keeps the ticker running until the guard is dropped.
+    pub(crate) fn keep_ticking(&self) -> TickGuard<'_> {
         self.state.running.fetch_add(1, Ordering::SeqCst);
         if self.state.asleep.load(Ordering::SeqCst) {
             self.thread.unpark();
         }
-        Ticking(&self.state)
+        TickGuard(&self.state)
     }
 }
 
-impl Drop for Ticking<'_> {
+impl Drop for TickGuard<'_> {
     fn drop(&mut self) {
         self.0.running.fetch_sub(1, Ordering::SeqCst);
     }
@@ -64,7 +64,7 @@ impl Drop for Ticker {
         self.state.stop.store(true, Ordering::SeqCst);
         self.thread.unpark();
         if let Some(handle) = self.handle.take() {
-            // The thread does not panic, and ends at its next tick.
+            // The thread never panics, and exits on its next tick.
             let _ = handle.join();
         }
     }
@@ -77,8 +77,7 @@ fn run(engines: &[Engine], tick: Duration, state: &TickerState) {
         engines.iter().for_each(Engine::increment_epoch);
         idle_ticks = if state.running.load(Ordering::SeqCst) == 0 { idle_ticks + 1 } else { 0 };
         if idle_ticks >= IDLE_TICKS {
-            // Either this thread sees the guest that is starting now, or the guest sees that this thread
-            // sleeps.
+            // Either this thread sees a guest that is starting concurrently, or that guest sees `asleep`.
             state.asleep.store(true, Ordering::SeqCst);
             while state.running.load(Ordering::SeqCst) == 0 && !state.stop.load(Ordering::SeqCst) {
                 thread::park();

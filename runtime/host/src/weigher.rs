@@ -1,4 +1,4 @@
-//! A weigher: loads to weights, with fuel, a fresh instance each time.
+//! Runs weighers, which map shard loads to weights. Each run is fuel-metered and uses a fresh instance.
 
 use std::fmt;
 
@@ -7,78 +7,77 @@ use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use crate::bindings::shard_weigher as wit;
-use crate::bounds::Bounds;
 use crate::digest::Digest;
+use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
-use crate::pure::{self, PureStop};
+use crate::pure::{self, PureError};
 use crate::stop::LimitHit;
 
-/// Fuel after which a weigher yields its thread: about a millisecond.
+/// The fuel after which a weigher yields its thread, which is about a millisecond's worth.
 const YIELD_FUEL: u64 = 500_000;
 
-/// A weigher, ready to run; cheap to clone.
+/// A linked weigher. Cheap to clone.
 #[derive(Clone)]
 pub struct Weigher {
     digest: Digest,
-    pre: wit::ShardWeigherPre<Bounds>,
+    pre: wit::ShardWeigherPre<StoreLimiter>,
     fuel: u64,
 }
 
-/// Bytes that are kept of a refusal: it goes into the control log, and from there to every node.
-const REFUSAL_BYTES_MAX: usize = 1 << 10;
+/// Maximum bytes retained of a weigher's error message, which is replicated to every node through the control
+/// log.
+const ERROR_BYTES_MAX: usize = 1 << 10;
 
-/// The load of one shard, over all workloads, smoothed over some seconds.
+/// The load of one shard across all workloads, smoothed over a few seconds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ShardLoad {
-    /// The shard.
     pub shard: u32,
-    /// Calls per second.
     pub calls_per_second: f64,
-    /// Milliseconds per second in which a guest of the shard ran.
+    /// Milliseconds of guest run time per second.
     pub busy_ms_per_second: f64,
-    /// Bytes of state.
+    /// The size of the shard's state.
     pub state_bytes: u64,
-    /// Requests that wait now.
+    /// The number of queued requests.
     pub queue_depth: u32,
-    /// The weight now.
+    /// The current weight.
     pub weight: u32,
 }
 
-/// The weigher gave no weights, so the previous ones remain.
+/// The reason why a weigher returned no weights. The previous weights stay in effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WeigherError {
-    /// It used up its fuel.
+    /// The weigher ran out of fuel.
     #[error("the weigher ran out of fuel ({0} units)")]
     Fuel(u64),
-    /// It went over a limit.
+    /// The weigher exceeded a limit.
     #[error("the weigher exceeded a limit: {0}")]
     Limit(LimitHit),
-    /// It trapped.
+    /// The weigher trapped.
     #[error("the weigher trapped: {0}")]
     Trap(String),
-    /// It refused, in its own words.
+    /// The weigher returned an error with this message.
     #[error("the weigher returned an error: {0}")]
-    Refused(String),
-    /// It gave another number of weights than there are shards.
+    Rejected(String),
+    /// The number of weights differs from the number of shards.
     #[error("the weigher returned {weights} weights for {shards} shards")]
     Length {
-        /// How many it gave.
+        /// The number of weights returned.
         weights: usize,
-        /// How many were asked for.
+        /// The number of weights expected.
         shards: usize,
     },
-    /// It gave a shard a weight that the planner does not accept.
+    /// A weight exceeds the planner's maximum.
     #[error("the weigher returned weight {weight} for shard {shard}; the maximum is {WEIGHT_MAX}")]
     Range {
         /// The first such shard.
         shard: u32,
-        /// Its weight.
+        /// The weight of that shard.
         weight: u32,
     },
 }
 
 impl Weigher {
-    /// Links a component; fails where its types are not those of the world.
+    /// Links a component. Fails if its types do not match the world.
     pub(crate) fn new(
         digest: Digest,
         engine: &Engine,
@@ -89,30 +88,26 @@ impl Weigher {
         Ok(Weigher { digest, pre, fuel: options.weigher_fuel })
     }
 
-    /// The component's digest.
     pub fn digest(&self) -> &Digest {
         &self.digest
     }
 
-    /// One weight for each load, in the same order. Yields the thread now and then.
-    ///
-    /// # Errors
-    /// See [`WeigherError`].
+    /// Returns one weight per load, in the same order. Yields the thread periodically.
     ///
     /// # Cancel safety
-    /// Dropping the future ends the run.
+    /// Dropping the future aborts the run.
     pub async fn weigh(&self, loads: &[ShardLoad]) -> Result<Vec<u32>, WeigherError> {
         let mut store = pure::store(self.pre.engine(), self.fuel)
             .and_then(|mut store| store.fuel_async_yield_interval(Some(YIELD_FUEL)).map(|()| store))
             .map_err(|error| WeigherError::Trap(error.to_string()))?;
         let loads: Vec<wit::ShardLoad> = loads.iter().copied().map(Into::into).collect();
-        let answer = match self.pre.instantiate_async(&mut store).await {
+        let result = match self.pre.instantiate_async(&mut store).await {
             Ok(exports) => exports.call_weigh(&mut store, &loads).await,
             Err(error) => Err(error),
         };
-        let weights = match answer {
-            Ok(answer) => answer.map_err(refused)?,
-            Err(error) => return Err(self.explain(&error, store.data())),
+        let weights = match result {
+            Ok(result) => result.map_err(rejected)?,
+            Err(error) => return Err(self.classify_error(&error, store.data())),
         };
         if weights.len() != loads.len() {
             return Err(WeigherError::Length { weights: weights.len(), shards: loads.len() });
@@ -123,11 +118,11 @@ impl Weigher {
         }
     }
 
-    fn explain(&self, error: &wasmtime::Error, bounds: &Bounds) -> WeigherError {
-        match PureStop::of(error, bounds) {
-            PureStop::Fuel => WeigherError::Fuel(self.fuel),
-            PureStop::Limit(hit) => WeigherError::Limit(hit),
-            PureStop::Trap(text) => WeigherError::Trap(text),
+    fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> WeigherError {
+        match PureError::from_error(error, limiter) {
+            PureError::Fuel => WeigherError::Fuel(self.fuel),
+            PureError::Limit(hit) => WeigherError::Limit(hit),
+            PureError::Trap(text) => WeigherError::Trap(text),
         }
     }
 }
@@ -151,10 +146,10 @@ impl fmt::Debug for Weigher {
     }
 }
 
-/// Its own words, as far as they are kept.
-fn refused(mut words: String) -> WeigherError {
-    words.truncate(words.floor_char_boundary(REFUSAL_BYTES_MAX));
-    WeigherError::Refused(words)
+/// Wraps the weigher's error message, truncated to the limit.
+fn rejected(mut message: String) -> WeigherError {
+    message.truncate(message.floor_char_boundary(ERROR_BYTES_MAX));
+    WeigherError::Rejected(message)
 }
 
 #[cfg(test)]
@@ -162,9 +157,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_kept_up_to_a_bound() {
-        let WeigherError::Refused(kept) = refused("ä".repeat(REFUSAL_BYTES_MAX)) else { unreachable!() };
-        assert_eq!(kept.len(), REFUSAL_BYTES_MAX);
-        assert_eq!(refused("no".into()), WeigherError::Refused("no".into()));
+    fn error_message_is_truncated() {
+        let WeigherError::Rejected(message) = rejected("ä".repeat(ERROR_BYTES_MAX)) else { unreachable!() };
+        assert_eq!(message.len(), ERROR_BYTES_MAX);
+        assert_eq!(rejected("no".into()), WeigherError::Rejected("no".into()));
     }
 }

@@ -1,24 +1,25 @@
-//! The kinds of components that a host runs, and what each may import.
+//! The WIT worlds that a host runs, and the imports that each may use.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a component is, by what it exports.
+/// The kind of a component, determined by its exports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum World {
     /// `shard-handler`: a workload.
     ShardHandler,
-    /// A component of wasi:http, 0.2 or 0.3: a workload too.
+    /// A wasi:http 0.2 or 0.3 component, which is also a workload.
     HttpHandler,
-    /// `shard-function`: key to shard.
+    /// `shard-function`: maps a key to a shard.
     ShardFunction,
-    /// `shard-weigher`: loads to weights.
+    /// `shard-weigher`: maps loads to weights.
     ShardWeigher,
 }
 
-/// Imports that a handler always gets. Our own interfaces match within 0.1.x, which only adds functions.
+/// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
+/// versions only add functions.
 const HANDLER_GRANTS: [&str; 17] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
@@ -26,7 +27,7 @@ const HANDLER_GRANTS: [&str; 17] = [
     MESSAGES,
     EXPIRY,
     ERASURE,
-    QUESTIONS,
+    QUERIES,
     FEED,
     "shardloom:shard/shard-info@0.1.",
     "wasi:logging/logging@0.1.0-draft",
@@ -39,34 +40,30 @@ const HANDLER_GRANTS: [&str; 17] = [
     "wasi:keyvalue/batch@0.2.0-draft2",
 ];
 
-/// Interfaces of which hosts have linked several drafts with the same functions: any version will do, and none.
+/// Interfaces that other hosts have linked under several draft versions with the same functions. They match
+/// any version, or no version.
 const ANY_VERSION: [&str; 5] = [CONFIG_STORE, CONFIG_RUNTIME, LOGGING, TRACING, "wasi:otel/types"];
-/// Settings, in their newer drafts.
+/// The config interface in newer drafts.
 pub(crate) const CONFIG_STORE: &str = "wasi:config/store";
-/// Settings, in their older drafts.
+/// The config interface in older drafts.
 pub(crate) const CONFIG_RUNTIME: &str = "wasi:config/runtime";
-/// What a guest adds to traces.
 pub(crate) const TRACING: &str = "wasi:otel/tracing";
-/// The log.
 pub(crate) const LOGGING: &str = "wasi:logging/logging";
 
-/// The import by which a component sets timers.
 const TIMERS: &str = "shardloom:shard/timers@0.1.";
-/// The import by which it gives them a first date and a zone.
+/// The import for timers with a first date and a time zone.
 const CALENDAR: &str = "shardloom:shard/calendar@0.1.";
-/// The import by which a component sends messages.
 const MESSAGES: &str = "shardloom:shard/messages@0.1.";
-/// The import by which a component writes values that expire.
+/// The import for values with a TTL.
 const EXPIRY: &str = "shardloom:shard/expiry@0.1.";
-/// The import by which a component erases objects.
 const ERASURE: &str = "shardloom:shard/erasure@0.1.";
-/// The import by which a component asks other objects.
-const QUESTIONS: &str = "shardloom:shard/questions@0.1.";
-/// The import by which a component tells followers.
+/// The import for querying other objects.
+const QUERIES: &str = "shardloom:shard/questions@0.1.";
+/// The import for publishing events to subscribers.
 const FEED: &str = "shardloom:shard/feed@0.1.";
 
-/// Imports that every workload gets as well, because compilers for many languages import WASI whatever the
-/// program does. There is nothing behind files, sockets and the environment.
+/// WASI imports that are available to every workload, because many toolchains always import them. Files,
+/// sockets and the machine's environment are not accessible through them.
 const WASI_GRANTS: [&str; 11] = [
     "wasi:cli/*@0.2.",
     "wasi:clocks/*@0.2.",
@@ -81,7 +78,7 @@ const WASI_GRANTS: [&str; 11] = [
     "wasi:sockets/*@0.3.",
 ];
 
-/// What makes a component one of wasi:http.
+/// Additional imports that are available to HTTP components.
 const HTTP_GRANTS: [&str; 4] = [
     "wasi:http/types@0.2.",
     "wasi:http/outgoing-handler@0.2.",
@@ -89,29 +86,29 @@ const HTTP_GRANTS: [&str; 4] = [
     "wasi:http/client@0.3.",
 ];
 
-/// The exports by which a component takes requests.
+/// The exports through which an HTTP component receives requests.
 const HTTP_EXPORTS: [&str; 2] = ["wasi:http/incoming-handler@0.2.", "wasi:http/handler@0.3."];
 
-/// Imports with which a component can send requests: it needs a grant for that when it is deployed.
+/// Imports for sending HTTP requests. A component that uses them needs a grant when it is deployed.
 const OUTGOING_HTTP: [&str; 2] = ["wasi:http/outgoing-handler@0.2.", "wasi:http/client@0.3."];
 
-/// Types only: nothing in it can be called.
+/// The imports of a weigher, which contain only types.
 const WEIGHER_GRANTS: [&str; 1] = ["shardloom:shard/loads@0.1."];
 
 impl World {
-    /// The world that an export speaks for.
-    pub(crate) fn of_export(name: &str) -> Option<World> {
+    /// Returns the world that an export indicates.
+    pub(crate) fn from_export(name: &str) -> Option<World> {
         match name {
             "shard-of" => Some(World::ShardFunction),
             "weigh" => Some(World::ShardWeigher),
-            _ if HTTP_EXPORTS.iter().any(|export| stands_for(export, name)) => Some(World::HttpHandler),
+            _ if HTTP_EXPORTS.iter().any(|export| matches_pattern(export, name)) => Some(World::HttpHandler),
             _ if name.starts_with("shardloom:shard/handler@0.1.") => Some(World::ShardHandler),
             _ => None,
         }
     }
 
-    /// What it may import: a version that ends in a dot matches all that begin with it, and `*` matches every
-    /// interface.
+    /// Returns the patterns of the allowed imports. A version that ends in a dot is a prefix match, and `*`
+    /// matches every interface of a package.
     pub(crate) fn grants(self) -> impl Iterator<Item = &'static str> {
         let sets: &[&[&str]] = match self {
             World::ShardHandler => &[&HANDLER_GRANTS, &WASI_GRANTS],
@@ -122,7 +119,7 @@ impl World {
         sets.iter().copied().flatten().copied()
     }
 
-    /// Whether calls go to it.
+    /// Returns whether components of this world receive calls.
     pub(crate) fn is_workload(self) -> bool {
         matches!(self, World::ShardHandler | World::HttpHandler)
     }
@@ -130,73 +127,76 @@ impl World {
     pub(crate) fn is_granted(self, import: &str) -> bool {
         let name = import.split_once('@').map_or(import, |(name, _)| name);
         (self.is_workload() && ANY_VERSION.contains(&name))
-            || self.grants().any(|grant| stands_for(grant, import))
+            || self.grants().any(|grant| matches_pattern(grant, import))
     }
 }
 
-/// The import by which a component can send HTTP requests, if it has one.
+/// Returns the component's import for sending HTTP requests, if it has one.
 pub fn outgoing_http(imports: &[String]) -> Option<&String> {
-    imports.iter().find(|import| OUTGOING_HTTP.iter().any(|name| stands_for(name, import)))
+    imports.iter().find(|import| OUTGOING_HTTP.iter().any(|name| matches_pattern(name, import)))
 }
 
-/// What a workload imports that is not there: a call of it traps.
-pub fn missing(world: World, imports: &[String]) -> Vec<&str> {
+/// Returns the imports that are not available in `world`. Calling one of them traps.
+pub fn missing_imports(world: World, imports: &[String]) -> Vec<&str> {
     imports.iter().map(String::as_str).filter(|import| !world.is_granted(import)).collect()
 }
 
-/// Whether a component can set timers.
-pub fn sets_timers(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(TIMERS, import))
+/// Returns whether a component can set timers.
+pub fn imports_timers(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(TIMERS, import))
 }
 
-/// Whether a component can set timers by the calendar.
-pub fn has_calendar(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(CALENDAR, import))
+/// Returns whether a component can set calendar timers.
+pub fn imports_calendar(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(CALENDAR, import))
 }
 
-/// Whether a component can send messages.
-pub fn sends_messages(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(MESSAGES, import))
+/// Returns whether a component can send messages.
+pub fn imports_messages(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(MESSAGES, import))
 }
 
-/// Whether a component can write values that expire.
-pub fn has_values_expire(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(EXPIRY, import))
+/// Returns whether a component can write values with a TTL.
+pub fn imports_expiry(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(EXPIRY, import))
 }
 
-/// Whether a component can erase objects.
-pub fn erases_objects(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(ERASURE, import))
+/// Returns whether a component can erase objects.
+pub fn imports_erasure(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(ERASURE, import))
 }
 
-/// Whether a component can ask other objects.
-pub fn asks(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(QUESTIONS, import))
+/// Returns whether a component can query other objects.
+pub fn imports_queries(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(QUERIES, import))
 }
 
-/// Whether a component can tell followers.
-pub fn publishes(imports: &[String]) -> bool {
-    imports.iter().any(|import| stands_for(FEED, import))
+/// Returns whether a component can publish events to subscribers.
+pub fn imports_feed(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(FEED, import))
 }
 
-/// Whether a component imports anything of WASI 0.3, which is asynchronous.
-pub(crate) fn has_wasi_0_3(imports: &[String]) -> bool {
+/// Returns whether a component imports any part of WASI 0.3, which is asynchronous.
+pub(crate) fn imports_wasi_0_3(imports: &[String]) -> bool {
     imports.iter().any(|import| import.starts_with("wasi:") && import.contains("@0.3."))
 }
 
-fn stands_for(grant: &str, import: &str) -> bool {
-    let (Some((name, version)), Some((imported, of))) = (grant.split_once('@'), import.split_once('@'))
+fn matches_pattern(grant: &str, import: &str) -> bool {
+    let (Some((name, version)), Some((imported, imported_version))) =
+        (grant.split_once('@'), import.split_once('@'))
     else {
         return false;
     };
-    let named = match name.strip_suffix('*') {
+    let name_matches = match name.strip_suffix('*') {
         Some(package) => imported.starts_with(package),
         None => imported == name,
     };
-    // A candidate of a release is another interface than the release.
-    let released = |of: &str| of.starts_with(version) && !of.contains('-');
-    let versioned = if version.ends_with('.') { released(of) } else { of == version };
-    named && versioned
+    // A release candidate is a different interface from the release.
+    let is_release =
+        |imported_version: &str| imported_version.starts_with(version) && !imported_version.contains('-');
+    let version_matches =
+        if version.ends_with('.') { is_release(imported_version) } else { imported_version == version };
+    name_matches && version_matches
 }
 
 impl fmt::Display for World {
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_interfaces_match_within_the_minor_version_and_drafts_exactly() {
+    fn import_version_matching() {
         assert!(World::ShardHandler.is_granted("shardloom:shard/shard-info@0.1.0"));
         assert!(World::ShardHandler.is_granted("shardloom:shard/shard-info@0.1.7"));
         assert!(!World::ShardHandler.is_granted("shardloom:shard/shard-info@0.2.0"));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn every_workload_may_import_wasi_and_one_of_wasi_http_sends_requests_by_two_names() {
+    fn wasi_and_http_grants() {
         for import in ["wasi:cli/environment@0.2.3", "wasi:io/poll@0.2.0", "wasi:clocks/types@0.3.0"] {
             assert!(World::HttpHandler.is_granted(import), "{import}");
             assert!(World::ShardHandler.is_granted(import), "{import}");
@@ -255,7 +255,7 @@ mod tests {
         ] {
             assert!(!World::HttpHandler.is_granted(import), "{import}");
         }
-        assert_eq!(World::of_export("wasi:http/handler@0.3.0-rc-2026-03-15"), None);
+        assert_eq!(World::from_export("wasi:http/handler@0.3.0-rc-2026-03-15"), None);
         let imports = ["wasi:http/types@0.2.3".to_owned(), "wasi:http/outgoing-handler@0.2.3".to_owned()];
         assert_eq!(outgoing_http(&imports), Some(&imports[1]));
         assert_eq!(outgoing_http(&imports[..1]), None);

@@ -1,29 +1,31 @@
-//! The node: where agreement, transport, storage and guests meet, and the commands that run one.
+//! The Shardloom node, which connects consensus, transport, storage and guests, and the commands that run it.
 //!
-//! It must never decide who owns a shard: that is `shardloom-sharding`, run by `shardloom-cluster`.
+//! This crate must never decide which node owns a shard. `shardloom-sharding` decides that, driven by
+//! `shardloom-cluster`.
 //!
-//! Each part uses only those below it in this table. `tests/tidy` reads the table and checks that.
+//! Each module may use only the modules below it in this table. `tests/tidy` parses the table and enforces
+//! the order.
 //!
-//! | part | is for |
+//! | part | purpose |
 //! |---|---|
-//! | [`commands`] | the program `shardloom`: the commands of `shardloom-cli`, and those that run a node |
-//! | [`node`] | a node's start, its end, its background work, and the requests of its peers |
-//! | [`front`] | HTTP: connections, routes, calls of workloads, the admin API, the page |
-//! | [`operate`] | what operators ask for: deploys, versions, backups, repairs, weighers, secrets |
-//! | [`objects`] | driving `shardloom-objects` between calls: timers, messages, feeds, listings |
-//! | [`server`] | the [`NodeServer`](server::NodeServer): what the parts above share |
-//! | [`calls`] | the way of a call, from the node that took it to the guest on the owner, and back |
-//! | [`admission`] | who a caller is by its token, and how many calls a key may have |
-//! | [`guests`] | components on this node, and what guests use: secrets, outgoing requests, their log |
+//! | [`commands`] | the `shardloom` binary: the `shardloom-cli` commands, and those that run a node |
+//! | [`node`] | startup, shutdown, background tasks and peer request handling |
+//! | [`ingress`] | HTTP: connections, routes, workload calls, the admin API, the dashboard |
+//! | [`operate`] | admin operations: deploys, versions, backups, repairs, weighers, secrets |
+//! | [`objects`] | drives `shardloom-objects` between calls: timers, messages, feeds, listings |
+//! | [`server`] | the [`NodeServer`](server::NodeServer): state shared by the modules above |
+//! | [`calls`] | the call path, from the receiving node to the guest on the owner and back |
+//! | [`admission`] | caller authentication and per-key call limits |
+//! | [`guests`] | loaded components, and their secrets, outgoing requests and logs |
 //! | [`telemetry`] | metrics and traces |
-//! | [`cluster`] | asking the cluster: permits, the state of shards, peers, the control log |
-//! | [`problem`] | an error as a node answers it |
-//! | [`access`] | the one decision who may do what |
-//! | [`view`] | what a node knows of its cluster at one moment |
-//! | [`config`] | what a node can be told, and its limits |
-//! | [`log`] | a node's own log |
+//! | [`cluster`] | the cluster client: permits, shard state, peers, the control log |
+//! | [`problem`] | error responses |
+//! | [`access`] | authorization |
+//! | [`view`] | a snapshot of the cluster, as this node knows it |
+//! | [`config`] | node configuration and limits |
+//! | [`log`] | the node's own log |
 
-// These macros panic where the reader has left.
+// These macros panic if the reader has closed the pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod access;
@@ -32,8 +34,8 @@ pub mod calls;
 pub mod cluster;
 pub mod commands;
 pub mod config;
-pub mod front;
 pub mod guests;
+pub mod ingress;
 pub mod log;
 pub mod node;
 pub mod objects;

@@ -1,7 +1,7 @@
-//! The log of a node: its lines go to standard error by a bounded queue and a thread of their own.
+//! The node's log. Lines go to standard error through a bounded queue and a dedicated thread.
 //!
-//! Whoever reads them may pause (a terminal, a log driver) or leave. A node that wrote its lines itself would
-//! then wait with its leases, or fail. What does not fit is dropped and counted.
+//! The reader, such as a terminal or log driver, may stall or disappear. With direct writes, the node would
+//! then block its lease renewals or fail. Lines that do not fit in the queue are dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,40 +15,40 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::{Directive, LevelFilter};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// How lines of the log are written to standard error.
+/// The format of log lines on standard error.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line, for collectors.
+    /// One JSON object per line, for log collectors.
     Json,
 }
 
-/// Lines that wait to be read at most, and their bytes: some seconds of a busy node's.
-const WAITING_MAX: usize = 10_000;
-const WAITING_BYTES_MAX: usize = 8 << 20;
-/// How long the last lines may take to be written when a process ends.
-const LAST_LINES_WAIT: Duration = Duration::from_secs(1);
+/// Maximum number and total size of queued lines: a few seconds of output from a busy node.
+const QUEUED_MAX: usize = 10_000;
+const QUEUED_BYTES_MAX: usize = 8 << 20;
+/// Time allowed for writing the remaining lines when the process exits.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lines that were dropped since nobody read them in time.
+/// Lines that were dropped because the reader fell behind.
 static DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
-/// How many lines were dropped since the process began.
+/// Returns the counter of lines dropped since the process started.
 pub fn dropped() -> Counter {
     DROPPED.clone()
 }
 
-/// A log that was begun. The process waits for its last lines, for a moment, when this is dropped.
-pub struct Log(Lines);
+/// A handle to the running logger. Dropping it waits briefly for the queued lines to be written.
+pub struct LogGuard(QueueWriter);
 
-/// Sends all log lines to standard error: those that `SHARDLOOM_LOG` names, else those of `level`.
-pub fn start(format: LogFormat, level: &str) -> Log {
-    let Filter { directives, problems } =
-        Filter::parse(&std::env::var(FILTER_VARIABLE).unwrap_or_default(), level);
+/// Starts logging to standard error, filtered by `SHARDLOOM_LOG` or by `level` as the default.
+pub fn start(format: LogFormat, level: &str) -> LogGuard {
+    let LogFilter { directives, problems } =
+        LogFilter::parse(&std::env::var(FILTER_VARIABLE).unwrap_or_default(), level);
     let filter = EnvFilter::new(directives);
-    let log = Lines::to(io::stderr());
+    let log = QueueWriter::spawn(io::stderr());
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(log.clone());
     match format {
         LogFormat::Text => lines.with_ansi(io::IsTerminal::is_terminal(&io::stderr())).init(),
@@ -59,21 +59,21 @@ pub fn start(format: LogFormat, level: &str) -> Log {
             "{FILTER_VARIABLE}: {problem}; the levels are off, error, warn, info, debug and trace"
         );
     }
-    Log(log)
+    LogGuard(log)
 }
 
 const FILTER_VARIABLE: &str = "SHARDLOOM_LOG";
 
 /// A value of [`FILTER_VARIABLE`], corrected so that a typo cannot turn off the node's log.
-struct Filter {
+struct LogFilter {
     directives: String,
     /// Mistakes to report. They do not stop the node, which may have been running with this value.
     problems: Vec<String>,
 }
 
-impl Filter {
+impl LogFilter {
     /// `default` also applies unless the value sets a global level or names a target of Shardloom.
-    fn parse(value: &str, default: &str) -> Filter {
+    fn parse(value: &str, default: &str) -> LogFilter {
         let (mut directives, mut problems, mut needs_default) = (Vec::new(), Vec::new(), true);
         for given in value.split(',').map(str::trim).filter(|given| !given.is_empty()) {
             let directive = match given.rsplit_once('=') {
@@ -94,7 +94,7 @@ impl Filter {
         if needs_default {
             directives.insert(0, default.to_owned());
         }
-        Filter { directives: directives.join(","), problems }
+        LogFilter { directives: directives.join(","), problems }
     }
 }
 
@@ -108,45 +108,45 @@ fn canonical_level(name: &str) -> &str {
     }
 }
 
-impl Drop for Log {
+impl Drop for LogGuard {
     fn drop(&mut self) {
         let (done, written) = sync_channel(1);
-        if self.0.queue.try_send(Waiting::Flush(done)).is_ok() {
-            let _ = written.recv_timeout(LAST_LINES_WAIT);
+        if self.0.queue.try_send(LogQueueItem::Flush(done)).is_ok() {
+            let _ = written.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }
 
-enum Waiting {
+enum LogQueueItem {
     Line(Vec<u8>),
-    /// Is answered once everything before it is written.
+    /// Acknowledged once all earlier lines have been written.
     Flush(SyncSender<()>),
 }
 
-/// The way into the queue.
+/// The sending side of the log queue.
 #[derive(Clone)]
-struct Lines {
-    queue: SyncSender<Waiting>,
+struct QueueWriter {
+    queue: SyncSender<LogQueueItem>,
     bytes: Arc<AtomicUsize>,
 }
 
-impl Lines {
-    fn to(out: impl Write + Send + 'static) -> Lines {
-        let (queue, waiting) = sync_channel(WAITING_MAX);
+impl QueueWriter {
+    fn spawn(out: impl Write + Send + 'static) -> QueueWriter {
+        let (queue, receiver) = sync_channel(QUEUED_MAX);
         let bytes = Arc::default();
-        let taken = Arc::clone(&bytes);
-        // It ends with the process: it may be in the middle of a write that never ends.
-        std::thread::spawn(move || write_out(&waiting, &taken, out));
-        Lines { queue, bytes }
+        let thread_bytes = Arc::clone(&bytes);
+        // The thread is never joined, since it may be blocked in a write forever.
+        std::thread::spawn(move || write_out(&receiver, &thread_bytes, out));
+        QueueWriter { queue, bytes }
     }
 }
 
-impl Write for Lines {
-    /// Takes one event's text, or drops it.
+impl Write for QueueWriter {
+    /// Queues one event's text, or drops it if the queue is full.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let waiting = self.bytes.fetch_add(line.len(), Ordering::Relaxed) + line.len();
-        let fits = waiting <= WAITING_BYTES_MAX;
-        if !fits || self.queue.try_send(Waiting::Line(line.to_vec())).is_err() {
+        let queued_bytes = self.bytes.fetch_add(line.len(), Ordering::Relaxed) + line.len();
+        let fits = queued_bytes <= QUEUED_BYTES_MAX;
+        if !fits || self.queue.try_send(LogQueueItem::Line(line.to_vec())).is_err() {
             self.bytes.fetch_sub(line.len(), Ordering::Relaxed);
             DROPPED.inc();
         }
@@ -158,32 +158,32 @@ impl Write for Lines {
     }
 }
 
-impl<'a> MakeWriter<'a> for Lines {
-    type Writer = Lines;
+impl<'a> MakeWriter<'a> for QueueWriter {
+    type Writer = QueueWriter;
 
-    fn make_writer(&'a self) -> Lines {
+    fn make_writer(&'a self) -> QueueWriter {
         self.clone()
     }
 }
 
-fn write_out(waiting: &Receiver<Waiting>, bytes: &AtomicUsize, mut out: impl Write) {
-    let mut told = DROPPED.get();
-    while let Ok(next) = waiting.recv() {
+fn write_out(receiver: &Receiver<LogQueueItem>, bytes: &AtomicUsize, mut out: impl Write) {
+    let mut reported = DROPPED.get();
+    while let Ok(next) = receiver.recv() {
         match next {
-            Waiting::Line(line) => {
+            LogQueueItem::Line(line) => {
                 bytes.fetch_sub(line.len(), Ordering::Relaxed);
-                // Where nobody reads, the lines are lost, and nothing else.
+                // If the reader is gone, only the lines are lost.
                 let _ = out.write_all(&line);
             }
-            Waiting::Flush(done) => {
+            LogQueueItem::Flush(done) => {
                 let _ = out.flush();
                 let _ = done.try_send(());
             }
         }
         let dropped = DROPPED.get();
-        if dropped > told && bytes.load(Ordering::Relaxed) == 0 {
-            tracing::warn!(lines = dropped - told, "dropped log lines because the reader fell behind");
-            told = dropped;
+        if dropped > reported && bytes.load(Ordering::Relaxed) == 0 {
+            tracing::warn!(lines = dropped - reported, "dropped log lines because the reader fell behind");
+            reported = dropped;
         }
     }
 }
@@ -192,10 +192,10 @@ fn write_out(waiting: &Receiver<Waiting>, bytes: &AtomicUsize, mut out: impl Wri
 mod tests {
     use super::*;
 
-    /// A reader that reads only when it is told to.
-    struct Reader(Receiver<()>, SyncSender<usize>);
+    /// Simulates a log reader that only reads when signalled.
+    struct StalledReader(Receiver<()>, SyncSender<usize>);
 
-    impl Write for Reader {
+    impl Write for StalledReader {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
             let _ = self.0.recv();
             let _ = self.1.send(line.len());
@@ -208,12 +208,12 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_nobody_reads_are_dropped_and_hold_up_nobody() {
-        let (read, told) = sync_channel(8);
+    fn drops_lines_instead_of_blocking() {
+        let (read, signal) = sync_channel(8);
         let (written, lengths) = sync_channel(8);
-        let mut lines = Lines::to(Reader(told, written));
+        let mut lines = QueueWriter::spawn(StalledReader(signal, written));
         let before = DROPPED.get();
-        let long = vec![b'x'; WAITING_BYTES_MAX / 4];
+        let long = vec![b'x'; QUEUED_BYTES_MAX / 4];
         for _ in 0..8 {
             lines.write_all(&long).unwrap();
         }
@@ -241,7 +241,7 @@ mod tests {
             ("verbose", "info,verbose", 1),
             ("shardloom=loud", "info", 1),
         ] {
-            let filter = Filter::parse(value, "info");
+            let filter = LogFilter::parse(value, "info");
             assert_eq!(
                 (filter.directives.as_str(), filter.problems.len()),
                 (directives, problems),

@@ -1,9 +1,9 @@
-//! The binary `shardloom`.
+//! The `shardloom` binary.
 
 use std::process::ExitCode;
 
-/// A call makes many small allocations on one thread, and frees them on others; that is what this allocator
-/// is made for. Measured against the system's, 256 clients: 7 % more writes, 20 % more reads, a third off
+/// A call makes many small allocations on one thread and frees them on others, which mimalloc is designed
+/// for. Compared with the system allocator at 256 clients: 7% more writes, 20% more reads, and a third lower
 /// p99.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

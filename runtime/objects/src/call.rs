@@ -1,5 +1,5 @@
-//! What a guest can do beside plain reads and writes: each import is one function here. Whoever runs the guest, a node or
-//! the [world](crate::world) of its tests, only translates.
+//! Guest imports other than plain reads and writes, one function per import. The caller, either a node or the
+//! [test host](crate::test_host), only converts types.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -7,80 +7,83 @@ use std::str::FromStr;
 use bytes::Bytes;
 use shardloom_sharding::timers::{EVERY_MS_MIN, Schedule};
 
-use crate::bounds::Refused;
-use crate::calendar::{Calendar, Dates};
-use crate::key_layout::{BUCKET_NAME_BYTES_MAX, Space};
-use crate::messages::{Sent, encode};
-use crate::rows::after;
+use crate::calendar::{Calendar, CalendarSpec};
+use crate::key_layout::{BUCKET_NAME_BYTES_MAX, KeySpace};
+use crate::limits::Rejection;
+use crate::messages::{SentMessage, encode};
+use crate::rows::next_key;
 use crate::scan::SCAN_ROWS_MAX;
 use crate::state::StateError;
 use crate::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX, NAME_BYTES_MAX, Timer, TimerName};
 use crate::transaction::Transaction;
 
-/// What a guest is answered, or why it is refused. The error outside ends its call.
-pub type Answer<T> = Result<Result<T, Refused>, StateError>;
+/// The result of an import. The inner error is returned to the guest. The outer error aborts the call.
+pub type ImportResult<T> = Result<Result<T, Rejection>, StateError>;
 
-/// When a timer is due. Numbers are milliseconds.
+/// The schedule that a guest requests for a timer. All numbers are milliseconds.
 #[derive(Clone, Copy, Debug)]
-pub enum Due<'a> {
-    /// So long from now.
+pub enum TimerSpec<'a> {
+    /// Once, after this delay.
     After(u64),
-    /// So long after the beginning of 1970.
+    /// Once, at this Unix time.
     At(u64),
-    /// Again and again, with so long in between.
+    /// Repeatedly, at this interval.
     Every(u64),
-    /// Again and again, at these dates.
-    Dates(Dates<'a>),
+    /// Repeatedly, on a calendar schedule.
+    Calendar(CalendarSpec<'a>),
 }
 
-/// One page of the keys of a bucket.
+/// One page of a bucket's keys.
 #[derive(Debug)]
-pub struct Keys {
-    /// In order.
+pub struct KeyPage {
+    /// The keys, in order.
     pub keys: Vec<String>,
     /// Whether there may be more.
     pub more: bool,
 }
 
-/// The bucket of this name.
-///
-/// # Errors
-/// The name is too long.
-pub fn bucket(name: &str) -> Result<Space, Refused> {
-    Space::bucket(name).ok_or_else(|| {
+/// Returns the key space of a bucket. Fails if the name is too long.
+pub fn bucket(name: &str) -> Result<KeySpace, Rejection> {
+    KeySpace::bucket(name).ok_or_else(|| {
         let bytes = name.len();
-        Refused::TooLarge(format!("the bucket name is {bytes} bytes; the limit is {BUCKET_NAME_BYTES_MAX}"))
+        Rejection::TooLarge(format!("the bucket name is {bytes} bytes; the limit is {BUCKET_NAME_BYTES_MAX}"))
     })
 }
 
 impl Transaction {
-    /// Writes a value that is gone at this time: into a bucket, or into the plain state.
-    pub fn set_expiring(&mut self, into: Option<&str>, key: &[u8], value: Vec<u8>, time: u64) -> Answer<()> {
+    /// Writes a value that expires at `time`, into a bucket or into the plain state.
+    pub fn set_expiring(
+        &mut self,
+        into: Option<&str>,
+        key: &[u8],
+        value: Vec<u8>,
+        time: u64,
+    ) -> ImportResult<()> {
         if into.is_some() && str::from_utf8(key).is_err() {
-            return Ok(Err(Refused::Invalid("a key in a bucket must be valid UTF-8".into())));
+            return Ok(Err(Rejection::Invalid("a key in a bucket must be valid UTF-8".into())));
         }
-        match into.map_or_else(|| Ok(Space::plain()), bucket) {
+        match into.map_or_else(|| Ok(KeySpace::plain()), bucket) {
             Ok(space) => self.set_until(&space, key, value, time),
-            Err(refused) => Ok(Err(refused)),
+            Err(rejection) => Ok(Err(rejection)),
         }
     }
 
-    /// The keys of a bucket after this one, as many as fit in one answer.
-    pub fn keys(&self, bucket: &Space, last: Option<&str>) -> Result<Keys, StateError> {
-        let start = last.map(|last| after(last.as_bytes())).unwrap_or_default();
+    /// Returns one page of a bucket's keys after `last`.
+    pub fn keys(&self, bucket: &KeySpace, last: Option<&str>) -> Result<KeyPage, StateError> {
+        let start = last.map(|last| next_key(last.as_bytes())).unwrap_or_default();
         let page = self.scan_keys(bucket, &start, SCAN_ROWS_MAX)?;
-        let keys = page.rows.into_iter().map(|(key, _)| text(key, "a key in a bucket"));
-        Ok(Keys { keys: keys.collect::<Result<_, _>>()?, more: !page.complete })
+        let keys = page.rows.into_iter().map(|(key, _)| decode_utf8(key, "a key in a bucket"));
+        Ok(KeyPage { keys: keys.collect::<Result<_, _>>()?, more: !page.complete })
     }
 
-    /// Adds to a number that is kept as decimal text.
+    /// Adds to a number that is stored as decimal text.
     pub fn add<N: Default + Display + FromStr>(
         &mut self,
-        bucket: &Space,
+        bucket: &KeySpace,
         key: &str,
         add: impl FnOnce(N) -> Option<N>,
-    ) -> Answer<N> {
-        let invalid = |words: &str| Ok(Err(Refused::Invalid(words.to_owned())));
+    ) -> ImportResult<N> {
+        let invalid = |message: &str| Ok(Err(Rejection::Invalid(message.to_owned())));
         let number = match self.get(bucket, key.as_bytes())? {
             None => Some(N::default()),
             Some(value) => str::from_utf8(&value).ok().and_then(|text| text.parse().ok()),
@@ -92,102 +95,108 @@ impl Transaction {
         Ok(self.set(bucket, key.as_bytes(), sum.to_string().into_bytes())?.map(|()| sum))
     }
 
-    /// Sets a timer of the call's key, in place of the one of its name.
+    /// Sets a timer of the call's key, replacing any timer of the same name.
     pub fn set_timer(
         &mut self,
         TimerName { key, name }: TimerName<'_>,
-        (due, now): (Due<'_>, u64),
+        (due, now): (TimerSpec<'_>, u64),
         method: String,
         body: Bytes,
-    ) -> Answer<()> {
-        let checked = check_owner(key).and(check_name(name)).and(check_method("timer", &method));
-        let timer = match checked.and_then(|()| timer(due, now, method, body)) {
+    ) -> ImportResult<()> {
+        let checked = check_timer_key(key).and(check_name(name)).and(check_method("timer", &method));
+        let timer = match checked.and_then(|()| build_timer(due, now, method, body)) {
             Ok(timer) => timer,
-            Err(words) => return Ok(Err(Refused::Invalid(words))),
+            Err(message) => return Ok(Err(Rejection::Invalid(message))),
         };
-        self.set_around(&Space::timers(key), name.as_bytes(), timer.encode()?, &timer.body)
+        self.set_record(&KeySpace::timers(key), name.as_bytes(), timer.encode()?, &timer.body)
     }
 
-    /// Removes a timer of the call's key; says whether there was one.
-    pub fn cancel_timer(&mut self, TimerName { key, name }: TimerName<'_>) -> Answer<bool> {
-        let space = Space::timers(key);
-        if check_owner(key).and(check_name(name)).is_err() || self.get(&space, name.as_bytes())?.is_none() {
+    /// Removes a timer of the call's key. Returns whether it existed.
+    pub fn cancel_timer(&mut self, TimerName { key, name }: TimerName<'_>) -> ImportResult<bool> {
+        let space = KeySpace::timers(key);
+        if check_timer_key(key).and(check_name(name)).is_err() || self.get(&space, name.as_bytes())?.is_none()
+        {
             return Ok(Ok(false));
         }
         Ok(self.delete(&space, name.as_bytes())?.map(|()| true))
     }
 
-    /// A page of the timers of the call's key with their names, from the first after this one.
+    /// Returns one page of the timers of the call's key, with their names, starting after `last`.
     pub fn timers(
         &self,
         key: &str,
         last: Option<&str>,
         limit: usize,
     ) -> Result<Vec<(String, Timer)>, StateError> {
-        if check_owner(key).is_err() {
+        if check_timer_key(key).is_err() {
             return Ok(Vec::new());
         }
-        // Names of the host's own begin with a control character.
+        // Skip internal timers, whose names start with a control character.
         let first = Bytes::from_static(b" ");
-        let start = last.map_or_else(Bytes::new, |last| after(last.as_bytes())).max(first);
-        let page = self.scan(&Space::timers(key), &start, None, limit)?;
+        let start = last.map_or_else(Bytes::new, |last| next_key(last.as_bytes())).max(first);
+        let page = self.scan(&KeySpace::timers(key), &start, None, limit)?;
         page.rows
             .into_iter()
-            .map(|(name, row)| Ok((text(name, "a timer name")?, Timer::decode(&row)?)))
+            .map(|(name, row)| Ok((decode_utf8(name, "a timer name")?, Timer::decode(&row)?)))
             .collect()
     }
 
-    /// Has the object of the call's key [erased](crate::erasure) once the call has replied.
-    pub fn erase(&mut self, key: &str) -> Answer<()> {
+    /// Requests the [erasure](crate::erasure) of the call's object once the call has replied.
+    pub fn erase(&mut self, key: &str) -> ImportResult<()> {
         if !self.view.is_object() {
-            let words = "erasing requires --state-scope object, but this workload uses shard scope: \
+            let message = "erasing requires --state-scope object, but this workload uses shard scope: \
                          delete the key's rows individually";
-            // The one case of `store-error` that has words.
-            return Ok(Err(Refused::TooLarge(words.into())));
+            // This is the only case of `store-error` that carries a message.
+            return Ok(Err(Rejection::TooLarge(message.into())));
         }
-        self.set_around(&Space::erased(), key.as_bytes(), Vec::new(), &[])
+        self.set_record(&KeySpace::erased(), key.as_bytes(), Vec::new(), &[])
     }
 
-    /// Sends a message to a workload. `known` says up to which entry of the control log it is known that it may
-    /// go there, or why it may not.
-    pub fn send(&mut self, workload: &str, mut sent: Sent, known: Result<u64, String>) -> Answer<()> {
+    /// Sends a message to a workload. `known` is the control log index as of which sending is permitted, or
+    /// the reason why it is not.
+    pub fn send(
+        &mut self,
+        workload: &str,
+        mut sent: SentMessage,
+        known: Result<u64, String>,
+    ) -> ImportResult<()> {
         let keys = check_key("the message's key", &sent.to, "messages");
         let keys = keys.and(check_key("the call's key", &sent.from, "messages"));
-        let checked = keys.and(check_method("message", &sent.method)).map_err(Refused::Invalid);
-        sent.known = match checked.and(known.map_err(Refused::NotGranted)) {
+        let checked = keys.and(check_method("message", &sent.method)).map_err(Rejection::Invalid);
+        sent.known = match checked.and(known.map_err(Rejection::NotGranted)) {
             Ok(known) => known,
-            Err(refused) => return Ok(Err(refused)),
+            Err(rejection) => return Ok(Err(rejection)),
         };
         let number = self.sent.to_be_bytes();
-        let taken = self.set_around(&Space::outbox(workload), &number, encode(&sent)?, &sent.body)?;
-        self.sent += u32::from(taken.is_ok());
-        Ok(taken)
+        let result = self.set_record(&KeySpace::outbox(workload), &number, encode(&sent)?, &sent.body)?;
+        self.sent += u32::from(result.is_ok());
+        Ok(result)
     }
 }
 
-fn text(bytes: Bytes, what: &str) -> Result<String, StateError> {
+fn decode_utf8(bytes: Bytes, what: &str) -> Result<String, StateError> {
     String::from_utf8(bytes.into())
         .map_err(|_| StateError::new(format!("corrupt state: {what} is not valid UTF-8")))
 }
 
-fn timer(due: Due<'_>, now: u64, method: String, body: Bytes) -> Result<Timer, String> {
+fn build_timer(due: TimerSpec<'_>, now: u64, method: String, body: Bytes) -> Result<Timer, String> {
     let schedule = match due {
-        Due::After(ms) => Schedule::once(now.saturating_add(ms)),
-        Due::At(time) => Schedule::once(time),
-        Due::Every(ms) if ms < EVERY_MS_MIN => {
+        TimerSpec::After(ms) => Schedule::once(now.saturating_add(ms)),
+        TimerSpec::At(time) => Schedule::once(time),
+        TimerSpec::Every(ms) if ms < EVERY_MS_MIN => {
             return Err(format!("a timer interval must be at least {EVERY_MS_MIN} ms, got {ms} ms"));
         }
-        Due::Every(ms) => Schedule::repeated(now, ms),
-        Due::Dates(dates) => {
-            let timer = Timer::by_calendar(Calendar::new(dates, now)?, now, method, body);
+        TimerSpec::Every(ms) => Schedule::repeated(now, ms),
+        TimerSpec::Calendar(dates) => {
+            let timer = Timer::with_calendar(Calendar::new(dates, now)?, now, method, body);
             return timer.ok_or_else(|| "the schedule has no due time before the year 10000".into());
         }
     };
     Ok(Timer::new(schedule, method, body))
 }
 
-/// Whether a key can have timers.
-fn check_owner(key: &str) -> Result<(), String> {
+/// Checks that a key can have timers.
+fn check_timer_key(key: &str) -> Result<(), String> {
     if key.len() > KEY_BYTES_MAX {
         return Err(format!(
             "the call's key is {} bytes; timers require a key of at most {KEY_BYTES_MAX} bytes",
@@ -200,7 +209,7 @@ fn check_owner(key: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a key can have messages, questions or followers.
+/// Checks that a key can have messages, queries or subscribers.
 pub(crate) fn check_key(what: &str, key: &str, has: &str) -> Result<(), String> {
     if key.len() > KEY_BYTES_MAX {
         let bytes = key.len();
@@ -214,7 +223,7 @@ pub(crate) fn check_key(what: &str, key: &str, has: &str) -> Result<(), String> 
 
 fn check_name(name: &str) -> Result<(), String> {
     match name.len() {
-        // It is told in a header.
+        // The name is passed in a header.
         1..=NAME_BYTES_MAX if !name.contains(char::is_control) => Ok(()),
         1..=NAME_BYTES_MAX => Err("a timer name must not contain control characters".into()),
         bytes => Err(format!("a timer name must be 1 to {NAME_BYTES_MAX} bytes, got {bytes}")),
@@ -233,10 +242,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_keys_that_cannot_be_are_refused() {
+    fn rejects_invalid_names_and_keys() {
         assert!(check_name("tea").is_ok() && check_name(&"n".repeat(NAME_BYTES_MAX)).is_ok());
         assert!(["", "a\0b", &"n".repeat(NAME_BYTES_MAX + 1)].map(check_name).iter().all(Result::is_err));
-        assert!(check_owner("").is_ok() && check_owner(&"k".repeat(KEY_BYTES_MAX)).is_ok());
-        assert!(["a\0b", &"k".repeat(KEY_BYTES_MAX + 1)].map(check_owner).iter().all(Result::is_err));
+        assert!(check_timer_key("").is_ok() && check_timer_key(&"k".repeat(KEY_BYTES_MAX)).is_ok());
+        assert!(["a\0b", &"k".repeat(KEY_BYTES_MAX + 1)].map(check_timer_key).iter().all(Result::is_err));
     }
 }

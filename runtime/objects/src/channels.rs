@@ -1,43 +1,43 @@
-//! On which channels a node delivers next. What a delivery does is in [`outbox`](crate::outbox).
+//! Decides which channel a node delivers next. The delivery itself is in [`outbox`](crate::outbox).
 //!
-//! A channel is remembered from the news of a write until a delivery finds it empty. It has one delivery at a time
-//! (rule 34), and then waits behind all others. Times are milliseconds by a clock that only goes on.
+//! A channel is tracked from the notification of a write until a delivery finds it empty. It has one delivery
+//! at a time (rule 34), and then goes to the back of the queue. Times are milliseconds on a monotonic clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use shardloom_protocol::waits::Wait;
+use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::ids::ShardId;
 
 use crate::state::StateError;
-use crate::turns::Place;
+use crate::timer_scheduler::WorkloadShard;
 
-/// The pause before a channel is tried again on which nothing arrives: nobody tells when its receiver has room.
+/// Delay before retrying a blocked channel. There is no notification when its receiver has capacity again.
 pub const RETRY_MS: u64 = 500;
-/// The same for one that waits for a deploy or an upgrade, in case the news of that is lost.
-const RETRY_SELDOM_MS: u64 = 60_000;
+/// Retry delay for a channel that waits for a deploy or an upgrade, in case that notification is lost.
+const SLOW_RETRY_MS: u64 = 60_000;
 
-/// From a workload on a shard of this node to one on a shard of any: messages arrive in the order in which they are sent.
+/// Identifies a channel from a workload on a local shard to a workload on any shard. Its messages arrive in
+/// the order in which they were sent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Way {
-    /// Where it begins.
-    pub from: Place,
-    /// The workload at its end.
+pub struct ChannelId {
+    /// The sending workload and shard.
+    pub from: WorkloadShard,
+    /// The receiving workload.
     pub to: Arc<str>,
-    /// The shard there.
+    /// The receiving shard.
     pub shard: ShardId,
 }
 
-/// Why messages stay with their sender.
+/// The reason why a channel's messages cannot be delivered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Held {
-    /// The workload that they are for is not there.
+pub enum BlockReason {
     #[error("the receiving workload is not deployed")]
     NotDeployed,
-    /// Rows that a restore brings are of no known origin until it ends.
+    /// The origin of restored rows is unknown until the restore ends.
     #[error("a restore is in progress")]
     Restoring,
-    /// The receiver's shard function gives a key no shard.
+    /// The receiver's shard function failed for a key.
     #[error(
         "the receiver's shard function failed for key {key:?} ({why}). If the receiver has no state, \
          redeploy it with a different shard function. Otherwise these messages stay with the sender. Other \
@@ -46,16 +46,16 @@ pub enum Held {
     NoShard {
         /// The first such key.
         key: String,
-        /// What the function has done.
+        /// The shard function's error.
         why: String,
     },
-    /// The row of a message cannot be read.
+    /// A message's row cannot be decoded.
     #[error("{0}; other messages are not blocked. Upgrade the node that owns the sender's shard")]
     Unreadable(String),
-    /// The receiver, or a disk, has no room.
+    /// The receiver or a disk is full.
     #[error("{0}")]
-    NoRoom(String),
-    /// The oldest came with a restore, and a backup is made.
+    Full(String),
+    /// The oldest messages came from a restore, and a backup is running.
     #[error(
         "restored messages are not delivered while a backup is running; delivery resumes when the \
          backup finishes"
@@ -66,50 +66,52 @@ pub enum Held {
     NotServed(String),
 }
 
-impl From<StateError> for Held {
-    fn from(error: StateError) -> Held {
-        Held::NotServed(error.to_string())
+impl From<StateError> for BlockReason {
+    fn from(error: StateError) -> BlockReason {
+        BlockReason::NotServed(error.to_string())
     }
 }
 
-impl Held {
-    /// What has to happen.
-    pub fn waits_for(&self) -> Wait {
+impl BlockReason {
+    /// Returns the condition that would unblock the channel.
+    pub fn waits_for(&self) -> WaitReason {
         match self {
-            Held::NotDeployed | Held::Restoring | Held::NoShard { .. } => Wait::Deploy,
-            Held::Unreadable(_) => Wait::Upgrade,
-            Held::NoRoom(_) => Wait::Room,
-            Held::Backup => Wait::Backup,
-            Held::NotServed(_) => Wait::Shard,
+            BlockReason::NotDeployed | BlockReason::Restoring | BlockReason::NoShard { .. } => {
+                WaitReason::Deploy
+            }
+            BlockReason::Unreadable(_) => WaitReason::Upgrade,
+            BlockReason::Full(_) => WaitReason::Capacity,
+            BlockReason::Backup => WaitReason::Backup,
+            BlockReason::NotServed(_) => WaitReason::Shard,
         }
     }
 }
 
-/// What a delivery has come to, unless it was held.
+/// The outcome of a delivery that was not blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
-    /// It has found no message.
+pub enum DeliveryProgress {
+    /// The channel had no messages.
     Empty,
-    /// Some have left the channel, and there may be more.
+    /// Some messages left the channel, and more may remain.
     Made,
-    /// The same, and they are kept for a backup.
+    /// Like `Made`, but the messages are retained for a backup.
     Retained,
 }
 
-/// Why nothing arrives on a channel, and since when.
+/// The reason and start time of a channel's blockage.
 #[derive(Clone, Debug)]
-pub struct Hold {
-    /// When the first of the tries in a row has failed.
+pub struct Blockage {
+    /// The time of the first of the consecutive failures.
     pub since: u64,
-    /// What the last one has met.
-    pub why: Held,
+    /// The reason for the latest failure.
+    pub reason: BlockReason,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum ChannelPhase {
     Queued,
-    /// With what was heard meanwhile: the delivery may have looked before that.
-    UnderWay {
+    /// Records the notifications received during the delivery, which may have read the state before them.
+    InFlight {
         is_written: bool,
         is_deployed: bool,
         is_retry: bool,
@@ -117,123 +119,132 @@ enum Phase {
     Paused,
 }
 
-/// The channels of one node.
+/// Schedules deliveries for one node's channels.
 #[derive(Debug)]
-pub struct Channels {
-    /// For how many more deliveries there is room.
-    room: usize,
-    /// How many more of them may be retries. Retries get half of the slots, so channels that keep timing out
-    /// cannot starve the others.
-    retry_room: usize,
-    phases: BTreeMap<Way, Phase>,
-    queue: VecDeque<Way>,
+pub struct DeliveryScheduler {
+    /// The number of additional deliveries that may start.
+    free_slots: usize,
+    /// The number of additional retries that may start. Retries get half of the slots, so channels that keep
+    /// timing out cannot starve the others.
+    free_retry_slots: usize,
+    phases: BTreeMap<ChannelId, ChannelPhase>,
+    queue: VecDeque<ChannelId>,
     /// Queued channels whose last delivery failed.
-    retries: VecDeque<Way>,
+    retries: VecDeque<ChannelId>,
     last_was_retry: bool,
-    pauses: BTreeSet<(u64, Way)>,
-    holds: BTreeMap<Way, Hold>,
+    pauses: BTreeSet<(u64, ChannelId)>,
+    blocked: BTreeMap<ChannelId, Blockage>,
 }
 
-impl Channels {
-    /// Those of a node that makes so many deliveries at once.
-    pub fn new(at_once: usize) -> Channels {
-        Channels {
-            room: at_once,
-            retry_room: at_once.div_ceil(2),
+impl DeliveryScheduler {
+    /// Creates a scheduler that runs up to `concurrency` deliveries at once.
+    pub fn new(concurrency: usize) -> DeliveryScheduler {
+        DeliveryScheduler {
+            free_slots: concurrency,
+            free_retry_slots: concurrency.div_ceil(2),
             phases: BTreeMap::new(),
             queue: VecDeque::new(),
             retries: VecDeque::new(),
             last_was_retry: false,
             pauses: BTreeSet::new(),
-            holds: BTreeMap::new(),
+            blocked: BTreeMap::new(),
         }
     }
 
-    /// Notes that messages were written there, or may have been. Says whether a delivery may begin that could not before.
-    pub fn note(&mut self, way: Way) -> bool {
-        match self.phases.get_mut(&way) {
+    /// Records that messages were, or may have been, written to a channel. Returns whether that made it ready
+    /// for a delivery.
+    pub fn notify_write(&mut self, channel: ChannelId) -> bool {
+        match self.phases.get_mut(&channel) {
             None => {
-                self.enqueue(way);
+                self.enqueue(channel);
                 return true;
             }
-            Some(Phase::UnderWay { is_written, .. }) => *is_written = true,
-            Some(Phase::Queued | Phase::Paused) => {}
+            Some(ChannelPhase::InFlight { is_written, .. }) => *is_written = true,
+            Some(ChannelPhase::Queued | ChannelPhase::Paused) => {}
         }
         false
     }
 
-    /// Ends all pauses: a workload was deployed or deleted, or a restore has ended.
-    pub fn note_deploy(&mut self) {
+    /// Resumes all paused channels, after a workload was deployed or deleted, or a restore ended.
+    pub fn notify_deploy(&mut self) {
         for phase in self.phases.values_mut() {
-            if let Phase::UnderWay { is_deployed, .. } = phase {
+            if let ChannelPhase::InFlight { is_deployed, .. } = phase {
                 *is_deployed = true;
             }
         }
-        std::mem::take(&mut self.pauses).into_iter().for_each(|(_, way)| self.enqueue(way));
+        std::mem::take(&mut self.pauses).into_iter().for_each(|(_, channel)| self.enqueue(channel));
     }
 
-    /// Forgets the channels of shards that are others' by now. One that is under way is forgotten when it ends.
+    /// Drops the channels of shards that this node no longer owns. A channel with a delivery in flight is
+    /// dropped when the delivery ends.
     pub fn retain(&mut self, is_own: impl Fn(ShardId) -> bool) {
-        self.phases.retain(|way, phase| is_own(way.from.shard) || matches!(phase, Phase::UnderWay { .. }));
-        self.queue.retain(|way| is_own(way.from.shard));
-        self.retries.retain(|way| is_own(way.from.shard));
-        self.pauses.retain(|(_, way)| is_own(way.from.shard));
-        self.holds.retain(|way, _| is_own(way.from.shard));
+        self.phases.retain(|channel, phase| {
+            is_own(channel.from.shard) || matches!(phase, ChannelPhase::InFlight { .. })
+        });
+        self.queue.retain(|channel| is_own(channel.from.shard));
+        self.retries.retain(|channel| is_own(channel.from.shard));
+        self.pauses.retain(|(_, channel)| is_own(channel.from.shard));
+        self.blocked.retain(|channel, _| is_own(channel.from.shard));
     }
 
-    /// Where a delivery begins, if there is room for one. It is answered by [`Channels::end`].
-    pub fn begin(&mut self, now: u64) -> Option<Way> {
-        while self.next_date().is_some_and(|date| date <= now) {
-            let (_, way) = self.pauses.pop_first()?;
-            self.enqueue(way);
+    /// Returns the next channel to deliver, if a slot is free. The caller must report the outcome to
+    /// [`DeliveryScheduler::finish`].
+    pub fn start_next(&mut self, now: u64) -> Option<ChannelId> {
+        while self.next_wakeup().is_some_and(|time| time <= now) {
+            let (_, channel) = self.pauses.pop_first()?;
+            self.enqueue(channel);
         }
-        let room = self.room.checked_sub(1)?;
+        let free_slots = self.free_slots.checked_sub(1)?;
         // Alternate between the queues, so that neither starves the other while slots are scarce.
-        let may_retry = self.retry_room > 0 && !self.retries.is_empty();
+        let may_retry = self.free_retry_slots > 0 && !self.retries.is_empty();
         let is_retry = may_retry && (self.queue.is_empty() || !self.last_was_retry);
-        let way = if is_retry { self.retries.pop_front() } else { self.queue.pop_front() }?;
-        self.room = room;
-        self.retry_room -= usize::from(is_retry);
+        let channel = if is_retry { self.retries.pop_front() } else { self.queue.pop_front() }?;
+        self.free_slots = free_slots;
+        self.free_retry_slots -= usize::from(is_retry);
         self.last_was_retry = is_retry;
-        self.phases.insert(way.clone(), Phase::UnderWay { is_written: false, is_deployed: false, is_retry });
-        Some(way)
+        self.phases.insert(
+            channel.clone(),
+            ChannelPhase::InFlight { is_written: false, is_deployed: false, is_retry },
+        );
+        Some(channel)
     }
 
-    /// Takes what has come of a delivery. On a shard that is another node's it finds nothing.
-    pub fn end(&mut self, now: u64, way: Way, outcome: Result<Progress, Held>) {
-        let Some(Phase::UnderWay { is_written, is_deployed, is_retry }) = self.phases.remove(&way) else {
+    /// Records the outcome of a delivery. A delivery on a shard that another node now owns counts as empty.
+    pub fn finish(&mut self, now: u64, channel: ChannelId, outcome: Result<DeliveryProgress, BlockReason>) {
+        let Some(ChannelPhase::InFlight { is_written, is_deployed, is_retry }) = self.phases.remove(&channel)
+        else {
             return;
         };
-        self.room += 1;
-        self.retry_room += usize::from(is_retry);
-        let since = self.holds.remove(&way).map_or(now, |hold| hold.since);
+        self.free_slots += 1;
+        self.free_retry_slots += usize::from(is_retry);
+        let since = self.blocked.remove(&channel).map_or(now, |blockage| blockage.since);
         match outcome {
-            Ok(Progress::Empty) if !is_written => {}
-            Ok(_) => self.enqueue(way),
-            Err(why) => {
-                let is_seldom = matches!(why.waits_for(), Wait::Deploy | Wait::Upgrade) && !is_deployed;
-                let until = now + if is_seldom { RETRY_SELDOM_MS } else { RETRY_MS };
-                self.holds.insert(way.clone(), Hold { since, why });
-                self.pauses.insert((until, way.clone()));
-                self.phases.insert(way, Phase::Paused);
+            Ok(DeliveryProgress::Empty) if !is_written => {}
+            Ok(_) => self.enqueue(channel),
+            Err(reason) => {
+                let is_slow_retry =
+                    matches!(reason.waits_for(), WaitReason::Deploy | WaitReason::Upgrade) && !is_deployed;
+                let until = now + if is_slow_retry { SLOW_RETRY_MS } else { RETRY_MS };
+                self.blocked.insert(channel.clone(), Blockage { since, reason });
+                self.pauses.insert((until, channel.clone()));
+                self.phases.insert(channel, ChannelPhase::Paused);
             }
         }
     }
 
-    /// When the next pause ends.
-    pub fn next_date(&self) -> Option<u64> {
-        self.pauses.first().map(|(date, _)| *date)
+    /// Returns the time at which the next pause ends.
+    pub fn next_wakeup(&self) -> Option<u64> {
+        self.pauses.first().map(|(time, _)| *time)
     }
 
-    /// The channels on which nothing arrives.
-    pub fn holds(&self) -> &BTreeMap<Way, Hold> {
-        &self.holds
+    pub fn blocked(&self) -> &BTreeMap<ChannelId, Blockage> {
+        &self.blocked
     }
 
-    fn enqueue(&mut self, way: Way) {
-        self.phases.insert(way.clone(), Phase::Queued);
-        let queue = if self.holds.contains_key(&way) { &mut self.retries } else { &mut self.queue };
-        queue.push_back(way);
+    fn enqueue(&mut self, channel: ChannelId) {
+        self.phases.insert(channel.clone(), ChannelPhase::Queued);
+        let queue = if self.blocked.contains_key(&channel) { &mut self.retries } else { &mut self.queue };
+        queue.push_back(channel);
     }
 }
 
@@ -241,56 +252,62 @@ impl Channels {
 mod tests {
     use super::*;
 
-    fn way(shard: u32) -> Way {
-        let from = Place { shard: ShardId(shard), workload: Arc::from("w") };
-        Way { from, to: Arc::from("w"), shard: ShardId(9) }
+    fn channel_id(shard: u32) -> ChannelId {
+        let from = WorkloadShard { shard: ShardId(shard), workload: Arc::from("w") };
+        ChannelId { from, to: Arc::from("w"), shard: ShardId(9) }
     }
 
     #[test]
-    fn a_channel_that_is_never_empty_leaves_the_others_their_turn() {
-        let mut channels = Channels::new(1);
-        assert_eq!([3, 1, 3, 2].map(|shard| channels.note(way(shard))), [true, true, false, true]);
+    fn busy_channels_are_served_round_robin() {
+        let mut channels = DeliveryScheduler::new(1);
+        assert_eq!(
+            [3, 1, 3, 2].map(|shard| channels.notify_write(channel_id(shard))),
+            [true, true, false, true]
+        );
         channels.retain(|shard| shard != ShardId(1));
         let turns = [(); 4].map(|()| {
-            let way = channels.begin(0).unwrap();
-            assert_eq!(channels.begin(0), None, "there is room for one");
-            channels.end(0, way.clone(), Ok(Progress::Made));
-            way.from.shard.0
+            let channel = channels.start_next(0).unwrap();
+            assert_eq!(channels.start_next(0), None, "there is room for one");
+            channels.finish(0, channel.clone(), Ok(DeliveryProgress::Made));
+            channel.from.shard.0
         });
         assert_eq!(turns, [3, 2, 3, 2]);
     }
 
     #[test]
-    fn a_hold_is_told_from_its_first_try_until_something_arrives() {
-        let mut channels = Channels::new(1);
-        channels.note(way(1));
+    fn blockage_lasts_until_success() {
+        let mut channels = DeliveryScheduler::new(1);
+        channels.notify_write(channel_id(1));
         for now in [0, RETRY_MS] {
-            let way = channels.begin(now).unwrap();
-            channels.end(now, way, Err(Held::NoRoom("full".into())));
+            let channel = channels.start_next(now).unwrap();
+            channels.finish(now, channel, Err(BlockReason::Full("full".into())));
         }
-        assert_eq!((channels.holds()[&way(1)].since, channels.next_date()), (0, Some(2 * RETRY_MS)));
-        let way = channels.begin(2 * RETRY_MS).unwrap();
-        channels.end(2 * RETRY_MS, way, Ok(Progress::Empty));
-        assert!(channels.holds().is_empty() && channels.phases.is_empty());
+        assert_eq!(
+            (channels.blocked()[&channel_id(1)].since, channels.next_wakeup()),
+            (0, Some(2 * RETRY_MS))
+        );
+        let channel = channels.start_next(2 * RETRY_MS).unwrap();
+        channels.finish(2 * RETRY_MS, channel, Ok(DeliveryProgress::Empty));
+        assert!(channels.blocked().is_empty() && channels.phases.is_empty());
     }
 
     #[test]
     fn failing_channels_leave_slots_for_others() {
-        let mut channels = Channels::new(4);
+        let mut channels = DeliveryScheduler::new(4);
         for shard in 0..20 {
-            channels.note(way(shard));
+            channels.notify_write(channel_id(shard));
         }
-        while let Some(way) = channels.begin(0) {
-            channels.end(0, way, Err(Held::NotServed("timed out".into())));
+        while let Some(channel) = channels.start_next(0) {
+            channels.finish(0, channel, Err(BlockReason::NotServed("timed out".into())));
         }
-        let stuck: Vec<Way> = std::iter::from_fn(|| channels.begin(RETRY_MS)).collect();
+        let stuck: Vec<ChannelId> = std::iter::from_fn(|| channels.start_next(RETRY_MS)).collect();
         assert_eq!(stuck.len(), 2);
-        channels.note(way(99));
-        assert_eq!(channels.begin(RETRY_MS), Some(way(99)));
+        channels.notify_write(channel_id(99));
+        assert_eq!(channels.start_next(RETRY_MS), Some(channel_id(99)));
 
         // A channel that recovers returns its slot, and no longer counts as a retry.
-        channels.end(RETRY_MS, stuck[0].clone(), Ok(Progress::Made));
-        let next: Vec<Way> = std::iter::from_fn(|| channels.begin(RETRY_MS)).collect();
-        assert_eq!(next, [way(2), stuck[0].clone()]);
+        channels.finish(RETRY_MS, stuck[0].clone(), Ok(DeliveryProgress::Made));
+        let next: Vec<ChannelId> = std::iter::from_fn(|| channels.start_next(RETRY_MS)).collect();
+        assert_eq!(next, [channel_id(2), stuck[0].clone()]);
     }
 }

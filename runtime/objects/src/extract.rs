@@ -1,7 +1,7 @@
-//! One object taken out of the rows of a backup, and put in the place of what it keeps at present.
+//! Extracts one object from the rows of a backup, and replaces the object's current state with it.
 //!
-//! An extract has its values, when they expire, and its timers, by the keys under which a call writes them.
-//! It also has *shared* rows, which the object's owner renumbers:
+//! An extract contains the object's values, TTLs and timers, under the keys that a call would write. It also
+//! contains *shared* rows, which the object's owner renumbers:
 //!
 //! - pending and dead-lettered messages, and idempotency records, under their keys in the backup;
 //! - messages that were [in flight](crate::in_flight) to the object;
@@ -18,60 +18,57 @@ use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::AllRules;
 
-use crate::bounds::ENTRY_BYTES_MAX;
-use crate::expiry::{of_value, value_of};
-use crate::inbox::{self, Changed};
-use crate::memory::Rows;
-use crate::messages::{self, Channel, GIVEN_UP, NEXT, WAITING};
+use crate::expiry::{parse_ttl_row, ttl_row};
+use crate::inbox::{self, InboxUpdate};
+use crate::limits::ENTRY_BYTES_MAX;
+use crate::memory::MemoryState;
+use crate::messages::{self, Channel, DEAD_LETTER, NEXT, PENDING};
 use crate::replies::restore::RecordOwner;
-use crate::rows::{Kind, after};
+use crate::rows::{RowKind, next_key};
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{MESSAGES, Timer, TimerName};
 use crate::{erasure, object, parts, timers};
 
-/// Rows that are read at once of what is replaced.
+/// Rows per scan when listing the rows to replace.
 const PAGE_ROWS: usize = 500;
 /// The format level from which owners accept shared rows.
 pub const SHARED_SINCE: u32 = 10;
 
-/// The rows of an object, gathered from those of its workload on a shard.
+/// Collects one object's rows from its workload's rows on a shard.
 #[derive(Debug)]
-pub struct Extract<'a> {
+pub struct ObjectExtract<'a> {
     key: &'a str,
-    rows: Rows,
-    /// Of large values.
+    rows: MemoryState,
+    /// The row keys of the parts of its large values.
     parts: BTreeSet<Bytes>,
-    /// The row that says that the object is erased, whatever is left of it.
-    mark: Bytes,
+    /// The key of the erasure marker. If that row exists, the object counts as erased even if other rows
+    /// remain.
+    erasure_marker: Bytes,
     owner: RecordOwner,
 }
 
-impl<'a> Extract<'a> {
-    /// One that has seen no row.
-    pub fn of(key: &'a str) -> Extract<'a> {
-        Extract {
+impl<'a> ObjectExtract<'a> {
+    pub fn new(key: &'a str) -> ObjectExtract<'a> {
+        ObjectExtract {
             key,
-            rows: Rows::default(),
+            rows: MemoryState::default(),
             parts: BTreeSet::new(),
-            mark: erasure::mark(key),
+            erasure_marker: erasure::marker_row(key),
             owner: RecordOwner::new(key),
         }
     }
 
-    /// Keeps a row if it is the object's.
-    ///
-    /// # Errors
-    /// It is, and cannot be read.
-    pub fn see(&mut self, row: Bytes, value: Bytes) -> Result<(), StateError> {
-        let named = parts::named_by(&row);
-        let of_value = object::object_of(named.or(value_of(&row)).unwrap_or(&row));
-        let is_own = of_value == Some(self.key);
+    /// Adds a row if it belongs to the object. Fails if such a row is corrupt.
+    pub fn add_row(&mut self, row: Bytes, value: Bytes) -> Result<(), StateError> {
+        let named = parts::parse_manifest_key(&row);
+        let row_object = object::object_of(named.or(parse_ttl_row(&row)).unwrap_or(&row));
+        let is_own = row_object == Some(self.key);
         if is_own && named.is_some() {
-            self.parts.extend(parts::rows_named(&value)?);
+            self.parts.extend(parts::part_keys(&value)?);
         }
         if is_own
-            || row == self.mark
-            || timers::of_guest(self.key).contains(&row)
+            || row == self.erasure_marker
+            || timers::guest_range(self.key).contains(&row)
             || self.parts.contains(&row)
             || is_in_inbox(self.key, &row)
             || self.owner.owns(&row, &value)
@@ -81,31 +78,30 @@ impl<'a> Extract<'a> {
         Ok(())
     }
 
-    /// Whether it has to see the rows once more: parts come before the row that says whose they are.
+    /// Whether a second pass over the rows is needed. Parts sort before the row that links them to their
+    /// value.
     pub fn lacks_parts(&self) -> bool {
         self.parts.iter().any(|part| !self.rows.0.contains_key(part))
     }
 
-    /// The writes of a call that would create the object, and its shared rows.
-    ///
-    /// # Errors
-    /// A part is missing.
+    /// Returns the writes of a call that would create the object, and its shared rows. Fails if a part is
+    /// missing.
     pub fn into_rows(self) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        if self.rows.0.contains_key(&self.mark) {
+        if self.rows.0.contains_key(&self.erasure_marker) {
             return Ok(Vec::new());
         }
         let skipped = object::prefix(self.key).len();
         let mut rows = Vec::new();
         for (row, value) in &self.rows.0 {
-            match (Kind::of(row), value_of(row)) {
-                (Some(Kind::ObjectValue), _) => {
-                    let whole = parts::whole(&|row| self.rows.get(row), row)?;
+            match (RowKind::from_row(row), parse_ttl_row(row)) {
+                (Some(RowKind::ObjectValue), _) => {
+                    let whole = parts::read_split_value(&|row| self.rows.get(row), row)?;
                     rows.push((row.slice(skipped..), whole.unwrap_or_default()));
                 }
-                (Some(Kind::Timer | Kind::MessageWaiting | Kind::MessageGivenUp), _) => {
+                (Some(RowKind::Timer | RowKind::MessagePending | RowKind::MessageDeadLetter), _) => {
                     rows.push((row.clone(), value.clone()))
                 }
-                (_, Some(row)) => rows.push((of_value(&row[skipped..]), value.clone())),
+                (_, Some(row)) => rows.push((ttl_row(&row[skipped..]), value.clone())),
                 _ => {}
             }
         }
@@ -114,28 +110,31 @@ impl<'a> Extract<'a> {
     }
 }
 
-/// Whether a row can be in the extract of an object.
-pub fn may_have(key: &str, row: &Bytes, value: &[u8]) -> bool {
-    match Kind::of(row) {
-        Some(Kind::MessageWaiting | Kind::MessageGivenUp) => is_in_inbox(key, row),
-        Some(Kind::MessageMark) => Channel::of_row(row).is_some(),
-        Some(Kind::MessageNumber) => row[..] == NEXT && value.is_empty(),
-        Some(Kind::Reply) => RecordOwner::new(key).owns(row, value),
-        Some(Kind::Timer) => timers::of_guest(key).contains(row),
-        _ => matches!(Kind::of(value_of(row).unwrap_or(row)), Some(Kind::Value | Kind::BucketValue)),
+/// Whether a row is valid in the extract of the object `key`.
+pub fn is_valid_row(key: &str, row: &Bytes, value: &[u8]) -> bool {
+    match RowKind::from_row(row) {
+        Some(RowKind::MessagePending | RowKind::MessageDeadLetter) => is_in_inbox(key, row),
+        Some(RowKind::MessageMark) => Channel::from_row(row).is_some(),
+        Some(RowKind::MessageNumber) => row[..] == NEXT && value.is_empty(),
+        Some(RowKind::Reply) => RecordOwner::new(key).owns(row, value),
+        Some(RowKind::Timer) => timers::guest_range(key).contains(row),
+        _ => matches!(
+            RowKind::from_row(parse_ttl_row(row).unwrap_or(row)),
+            Some(RowKind::Value | RowKind::BucketValue)
+        ),
     }
 }
 
-/// Whether a row of an extract is for [`replacing_shared`] rather than [`replacing`].
+/// Whether a row of an extract is for [`replace_shared`] rather than [`replace_state`].
 pub fn is_shared(row: &[u8]) -> bool {
     matches!(
-        Kind::of(row),
+        RowKind::from_row(row),
         Some(
-            Kind::MessageWaiting
-                | Kind::MessageGivenUp
-                | Kind::MessageMark
-                | Kind::MessageNumber
-                | Kind::Reply
+            RowKind::MessagePending
+                | RowKind::MessageDeadLetter
+                | RowKind::MessageMark
+                | RowKind::MessageNumber
+                | RowKind::Reply
         )
     )
 }
@@ -147,23 +146,22 @@ pub fn shared_marker() -> (Bytes, Bytes) {
 }
 
 fn is_in_inbox(key: &str, row: &[u8]) -> bool {
-    matches!(row.first(), Some(&(WAITING | GIVEN_UP)))
-        && messages::of_row(row).is_some_and(|(to, _)| to == key)
+    matches!(row.first(), Some(&(PENDING | DEAD_LETTER)))
+        && messages::parse_inbox_row(row).is_some_and(|(to, _)| to == key)
 }
 
-/// The writes by which an object has the values and timers of an extract, and no others. None where it has more than one
-/// batch can remove.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn replacing(
+/// Returns the writes that replace an object's values and timers with those of an extract, or `None` if one
+/// batch cannot remove the current ones.
+pub fn replace_state(
     view: &dyn StateView,
     key: &str,
     rows: Vec<Write>,
 ) -> Result<Option<Vec<Write>>, StateError> {
-    let ranges = [timers::of_guest(key), object::prefix(key)..object::after(key)];
+    let ranges = [timers::guest_range(key), object::prefix(key)..object::start_after(key)];
     let Some(mut writes) = removals(view, ranges)? else { return Ok(None) };
-    writes.extend(object::placed(StateScope::Object, key, rows).into_iter().map(|row| (row.key, row.value)));
+    writes.extend(
+        object::scope_writes(StateScope::Object, key, rows).into_iter().map(|row| (row.key, row.value)),
+    );
     Ok(Some(writes.into_iter().map(|(key, value)| Write { key, value }).collect()))
 }
 
@@ -172,43 +170,40 @@ pub fn replacing(
 ///
 /// Delivery marks do not change, because other keys use the same channels. A message that was in flight is
 /// therefore restored only if it has been delivered since. Otherwise its sender still delivers it.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn replacing_shared(
+pub fn replace_shared(
     view: &dyn StateView,
     key: &str,
     rows: &BTreeMap<Bytes, Bytes>,
     now: u64,
-) -> Result<Option<Changed>, StateError> {
-    let ranges =
-        [WAITING, GIVEN_UP].map(|kind| messages::before(kind, key)..messages::row(kind, key, u64::MAX));
+) -> Result<Option<InboxUpdate>, StateError> {
+    let ranges = [PENDING, DEAD_LETTER]
+        .map(|kind| messages::inbox_prefix(kind, key)..messages::row(kind, key, u64::MAX));
     let Some(mut writes) = removals(view, ranges)? else { return Ok(None) };
-    let removed = writes.keys().filter(|row| row[0] == WAITING).count() as isize;
+    let removed = writes.keys().filter(|row| row[0] == PENDING).count() as isize;
     let (mut number, mut added) = (inbox::next_number(view)?, 0);
     // Pending messages sort before those in flight, which preserves the order of each channel.
     for (row, value) in rows {
-        let kind = match Kind::of(row) {
-            Some(Kind::MessageWaiting) => WAITING,
-            Some(Kind::MessageGivenUp) => GIVEN_UP,
-            Some(Kind::MessageMark) if is_delivered(view, row)? => WAITING,
+        let kind = match RowKind::from_row(row) {
+            Some(RowKind::MessagePending) => PENDING,
+            Some(RowKind::MessageDeadLetter) => DEAD_LETTER,
+            Some(RowKind::MessageMark) if is_delivered(view, row)? => PENDING,
             _ => continue,
         };
         writes.insert(messages::row(kind, key, number), Some(value.clone()));
         number += 1;
-        added += isize::from(kind == WAITING);
+        added += isize::from(kind == PENDING);
         writes.insert(Bytes::from_static(&NEXT), Some(number.to_be_bytes().to_vec().into()));
     }
     let mut writes: Vec<Write> = writes.into_iter().map(|(key, value)| Write { key, value }).collect();
-    let timer = (added > 0).then(|| Timer::of_host(now));
+    let timer = (added > 0).then(|| Timer::internal(now));
     writes.push(TimerName { key, name: MESSAGES }.write(timer.as_ref())?);
     writes.extend(RecordOwner::new(key).restore(view, rows)?);
-    Ok(Some(Changed { writes, waiting: added - removed }))
+    Ok(Some(InboxUpdate { writes, pending_delta: added - removed }))
 }
 
 /// Whether the shard has accepted a message that was in flight during the backup.
 fn is_delivered(view: &dyn StateView, row: &[u8]) -> Result<bool, StateError> {
-    let Some((channel, name)) = Channel::of_row(row) else { return Ok(false) };
+    let Some((channel, name)) = Channel::from_row(row) else { return Ok(false) };
     let mark = view.get(&channel.mark())?.as_deref().and_then(MessageName::from_bytes);
     Ok(!name.is_new(AllRules, mark))
 }
@@ -228,7 +223,7 @@ fn removals(
                 return Ok(None);
             }
             writes.extend(page.iter().map(|(row, _)| (row.clone(), None)));
-            left.start = after(last);
+            left.start = next_key(last);
         }
     }
     Ok(Some(writes))

@@ -1,66 +1,68 @@
-//! The feed of an object at its owner: the events of its last calls, as rows (rules 40 to 42).
+//! An object's feed on its owner: the events of its most recent calls, stored as rows (rules 40 to 42).
 //!
 //! ```text
 //! 0x0f, 0x07, the key                       the head: the id of the newest entry
 //! 0x0f, 0x08, the key, 0x00, one byte       the entries of a call, by its number modulo 64
 //! ```
 //!
-//! The first follower's question writes the head. Without one, what calls publish is not kept. A timer of the host's
-//! ([`FOLLOWED`]) removes it all once nobody follows.
+//! The first subscriber's query writes the head. Without a head, published events are not stored. An internal
+//! timer ([`FEED_CLEANUP`]) removes the feed once it has no subscribers.
 //!
-//! A call writes one row that is *staged*: the two bytes of the second kind alone, with its entries, or without a value to
-//! have the feed removed. Whoever writes its changes makes rows of that ([`kept`]) while no question of the object runs.
+//! A call writes one *staged* row, whose key is only the two prefix bytes of the second kind. Its value is
+//! the call's entries, or absent to remove the feed. When the call's changes are written, [`resolve_staged`]
+//! converts it to real rows while no query of the object is running.
 
 use bytes::Bytes;
-use shardloom_protocol::live::{Behind, Entry, Event, EventId, News, Published};
+use shardloom_protocol::live::{
+    EventId, FeedBacklog, FeedEntry, FeedEvent, FeedNotification, PublishedEntries,
+};
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
-use crate::bounds::Refused;
 use crate::call::check_key;
 use crate::key_layout::TIMERS;
+use crate::limits::Rejection;
 use crate::messages::{decode, encode};
 use crate::rows::{EVENTS, HEADS};
 use crate::state::{StateError, StateView, Write};
-use crate::timers::{DUE, FOLLOWED, Timer, TimerName, due_row};
+use crate::timers::{DUE, FEED_CLEANUP, Timer, TimerName, parse_due_row};
 use crate::transaction::Transaction;
-pub use crate::transaction::staged;
+pub use crate::transaction::stage_entries;
 
-/// Bytes of the entries of one call, and of a hint: they are one row of the database, which takes 60 KiB.
+/// Maximum size of one call's entries, and of an ephemeral event. The entries are one database row, which is
+/// limited to 60 KiB.
 pub const BYTES_MAX: usize = 48 << 10;
-/// Calls whose entries are kept: what a busy room says while a client finds another node.
-pub const CALLS_KEPT: u64 = 64;
-/// Bytes of a topic: room for an address or two ids.
+/// The number of calls whose entries are retained: enough for a busy chat room while a client reconnects to
+/// another node.
+pub const CALLS_RETAINED: u64 = 64;
+/// Maximum size of a topic: enough for an address or two IDs.
 const TOPIC_BYTES_MAX: usize = 128;
-/// The topic that stands for all.
+/// The wildcard topic.
 pub const ALL_TOPICS: &str = "*";
-/// The name of the event that has the answer.
+/// The name of the event that carries the query's reply.
 pub const STATE: &str = "state";
-/// Names that browsers give to events of their own.
-const OF_BROWSERS: [&str; 2] = ["open", "error"];
-/// Milliseconds between two looks whether anybody follows. The second one in vain removes the feed.
-const LOOK_EVERY_MS: u64 = 600_000;
-/// What the timer calls after a look in vain.
-const UNFOLLOWED: &str = "unfollowed";
-/// Bytes of entries behind one place that are read at once.
-const BEHIND_BYTES_MAX: usize = 256 << 10;
+/// Event names that browsers use themselves.
+const BROWSER_EVENTS: [&str; 2] = ["open", "error"];
+/// Interval between checks for subscribers. Two consecutive checks that find none remove the feed.
+const IDLE_CHECK_INTERVAL_MS: u64 = 600_000;
+/// The timer's method after a check that found no subscribers.
+const IDLE_METHOD: &str = "unfollowed";
+/// Maximum bytes of entries to read after a cursor at once.
+const BACKLOG_BYTES_MAX: usize = 256 << 10;
 
 impl Transaction {
-    /// Has followers told something once the call of this key is committed.
-    ///
-    /// # Errors
-    /// Nothing is told.
-    pub fn publish(&mut self, key: &str, entry: Entry) -> Result<(), Refused> {
-        check_followed(key)?;
+    /// Publishes an entry to the key's subscribers once the call commits.
+    pub fn publish(&mut self, key: &str, entry: FeedEntry) -> Result<(), Rejection> {
+        check_feed_key(key)?;
         match &entry {
-            Entry::Event(event) => check_topic(&event.topic)?,
-            Entry::Recheck(topic) if topic != ALL_TOPICS => check_topic(topic)?,
-            Entry::Recheck(_) | Entry::Closed(_) => {}
+            FeedEntry::Event(event) => check_topic(&event.topic)?,
+            FeedEntry::Recheck(topic) if topic != ALL_TOPICS => check_topic(topic)?,
+            FeedEntry::Recheck(_) | FeedEntry::Closed(_) => {}
         }
         let bytes = self.entries_bytes + entry.bytes();
         if bytes > BYTES_MAX {
-            let words = format!("this call's events total {bytes} bytes; the limit is {BYTES_MAX}");
-            return Err(Refused::TooLarge(words));
+            let message = format!("this call's events total {bytes} bytes; the limit is {BYTES_MAX}");
+            return Err(Rejection::TooLarge(message));
         }
         self.entries_bytes = bytes;
         self.entries.push(entry);
@@ -68,219 +70,208 @@ impl Transaction {
     }
 }
 
-/// Checks a hint.
-///
-/// # Errors
-/// It cannot be told.
-pub fn check_hint(event: &Event) -> Result<(), Refused> {
+/// Validates an ephemeral event.
+pub fn check_ephemeral_event(event: &FeedEvent) -> Result<(), Rejection> {
     check_topic(&event.topic)?;
     match event.bytes() {
         0..=BYTES_MAX => Ok(()),
-        bytes => {
-            Err(Refused::TooLarge(format!("the ephemeral event is {bytes} bytes; the limit is {BYTES_MAX}")))
-        }
+        bytes => Err(Rejection::TooLarge(format!(
+            "the ephemeral event is {bytes} bytes; the limit is {BYTES_MAX}"
+        ))),
     }
 }
 
 /// Checks that a key can have a feed.
-///
-/// # Errors
-/// It cannot.
-pub fn check_followed(key: &str) -> Result<(), Refused> {
-    check_key("the key", key, "feeds").map_err(Refused::Invalid)
+pub fn check_feed_key(key: &str) -> Result<(), Rejection> {
+    check_key("the key", key, "feeds").map_err(Rejection::Invalid)
 }
 
-fn check_topic(topic: &str) -> Result<(), Refused> {
-    let is_odd = |letter: char| letter == ',' || letter.is_whitespace() || letter.is_control();
-    let words = match topic.len() {
-        _ if topic == STATE || topic == ALL_TOPICS || OF_BROWSERS.contains(&topic) => {
+fn check_topic(topic: &str) -> Result<(), Rejection> {
+    let is_forbidden = |letter: char| letter == ',' || letter.is_whitespace() || letter.is_control();
+    let message = match topic.len() {
+        _ if topic == STATE || topic == ALL_TOPICS || BROWSER_EVENTS.contains(&topic) => {
             format!("the topic {topic:?} is reserved: choose another name")
         }
-        1..=TOPIC_BYTES_MAX if !topic.contains(is_odd) => return Ok(()),
+        1..=TOPIC_BYTES_MAX if !topic.contains(is_forbidden) => return Ok(()),
         1..=TOPIC_BYTES_MAX => {
             format!("the topic {topic:?} must not contain commas, spaces or control characters")
         }
         bytes => format!("a topic must be 1 to {TOPIC_BYTES_MAX} bytes, got {bytes}"),
     };
-    Err(Refused::Invalid(words))
+    Err(Rejection::Invalid(message))
 }
 
-/// The staged row by which the feed is removed, so that its followers get the state again.
-pub fn removed() -> Write {
+/// Returns the staged row that removes the feed, so that its subscribers get the state again.
+pub fn staged_removal() -> Write {
     Write { key: Bytes::from_static(&EVENTS), value: None }
 }
 
-/// Whether a write is staged.
+/// Whether a write is the staged feed row.
 pub fn is_staged(write: &Write) -> bool {
     write.key[..] == EVENTS
 }
 
-/// The entries of a staged row.
-///
-/// # Errors
-/// It has none that can be read.
-pub fn entries_of(staged: &[u8]) -> Result<Vec<Entry>, StateError> {
+/// Decodes the entries of a staged row.
+pub fn decode_entries(staged: &[u8]) -> Result<Vec<FeedEntry>, StateError> {
     postcard::from_bytes(staged).map_err(|error| StateError::new(format!("cannot decode events: {error}")))
 }
 
-/// The id of the newest entry; none while nobody follows.
-///
-/// # Errors
-/// The state cannot be read.
+/// Returns the ID of the newest entry, or `None` if the object has no feed.
 pub fn head(view: &dyn StateView, key: &str) -> Result<Option<EventId>, StateError> {
     view.get(&head_row(key))?.map(|row| decode(&row)).transpose()
 }
 
-/// The first place of a feed, and what is written for it. `word` is drawn by chance.
-///
-/// # Errors
-/// Never: the encoding has no bounds of its own.
-pub fn begun(rules: impl Rules, key: &str, word: u32, now: u64) -> Result<(EventId, Vec<Write>), StateError> {
-    let head = EventId { call: 0, number: 0, word: by_chance(rules, word) };
-    let alarm = alarm_of(key).write(Some(&Timer::of_host(now + LOOK_EVERY_MS)))?;
-    Ok((head, vec![Write { key: head_row(key), value: Some(encode(&head)?.into()) }, alarm]))
+/// Returns the initial cursor of a new feed, and the writes that create it. `nonce` must be random.
+pub fn create(
+    rules: impl Rules,
+    key: &str,
+    nonce: u32,
+    now: u64,
+) -> Result<(EventId, Vec<Write>), StateError> {
+    let head = EventId { call: 0, number: 0, word: effective_nonce(rules, nonce) };
+    let timer_write = cleanup_timer(key).write(Some(&Timer::internal(now + IDLE_CHECK_INTERVAL_MS)))?;
+    Ok((head, vec![Write { key: head_row(key), value: Some(encode(&head)?.into()) }, timer_write]))
 }
 
-/// The rows that stand for a staged one, and what followers are told once these are committed. `word` is drawn by chance.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn kept(
+/// Converts a staged row to real rows, and to the notification to send once they commit. `nonce` must be
+/// random.
+pub fn resolve_staged(
     rules: impl Rules,
     view: &dyn StateView,
     (key, staged): (&str, Write),
-    word: u32,
-) -> Result<(Vec<Write>, Option<News>), StateError> {
+    nonce: u32,
+) -> Result<(Vec<Write>, Option<FeedNotification>), StateError> {
     let head = head(view, key)?;
     let Some(entries) = staged.value else {
-        let calls = 1..=head.map_or(0, |head| head.call.min(CALLS_KEPT));
+        let calls = 1..=head.map_or(0, |head| head.call.min(CALLS_RETAINED));
         let rows = calls.map(|call| call_row(key, call)).chain(head.map(|_| head_row(key)));
-        let alarm = view.get(&alarm_of(key).row())?.map(|_| alarm_of(key).row());
+        let timer_write = view.get(&cleanup_timer(key).row())?.map(|_| cleanup_timer(key).row());
         return Ok((
-            rows.chain(alarm).map(|key| Write { key, value: None }).collect(),
-            head.map(|_| News::Removed),
+            rows.chain(timer_write).map(|key| Write { key, value: None }).collect(),
+            head.map(|_| FeedNotification::Removed),
         ));
     };
-    let entries = entries_of(&entries)?;
+    let entries = decode_entries(&entries)?;
     let Some((after, number)) = head.zip((entries.len() as u32).checked_sub(1)) else {
         return Ok((Vec::new(), None));
     };
-    let last = EventId { call: after.call + 1, number, word: by_chance(rules, word) };
-    let published = Published { after, last, entries };
+    let last = EventId { call: after.call + 1, number, word: effective_nonce(rules, nonce) };
+    let published = PublishedEntries { after, last, entries };
     let writes = vec![
         Write { key: head_row(key), value: Some(encode(&last)?.into()) },
         Write { key: call_row(key, last.call), value: Some(encode(&published)?.into()) },
     ];
-    Ok((writes, Some(News::Published(published))))
+    Ok((writes, Some(FeedNotification::Published(published))))
 }
 
-/// What there is behind a place. Batches may be logged meanwhile: each row names the place before it.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn behind(
+/// Reads the entries after a cursor. Batches may be logged concurrently, which is safe because each row names
+/// the cursor before it.
+pub fn read_backlog(
     rules: impl Rules,
     view: &dyn StateView,
     key: &str,
-    place: EventId,
-) -> Result<Behind, StateError> {
-    let Some(head) = head(view, key)? else { return Ok(Behind::Gap) };
-    let read = |call| view.get(&call_row(key, call))?.map(|row| decode::<Published>(&row)).transpose();
-    if place == head {
-        return Ok(Behind::All(Vec::new()));
+    cursor: EventId,
+) -> Result<FeedBacklog, StateError> {
+    let Some(head) = head(view, key)? else { return Ok(FeedBacklog::Gap) };
+    let read = |call| view.get(&call_row(key, call))?.map(|row| decode::<PublishedEntries>(&row)).transpose();
+    if cursor == head {
+        return Ok(FeedBacklog::All(Vec::new()));
     }
     if !rules.holds(Rule::EventsFromPlace) {
-        return Ok(Behind::All(Vec::from_iter(
-            read(head.call)?.map(|call| Published { after: place, ..call }),
+        return Ok(FeedBacklog::All(Vec::from_iter(
+            read(head.call)?.map(|call| PublishedEntries { after: cursor, ..call }),
         )));
     }
-    let is_within = |call: &Published| {
-        (call.last.call, call.last.word) == (place.call, place.word) && place.number < call.last.number
+    let is_within = |call: &PublishedEntries| {
+        (call.last.call, call.last.word) == (cursor.call, cursor.word) && cursor.number < call.last.number
     };
-    let rest = read(place.call)?.filter(is_within).map(|Published { last, mut entries, .. }| {
-        entries.drain(..=place.number as usize);
-        Published { after: place, last, entries }
+    let rest = read(cursor.call)?.filter(is_within).map(|PublishedEntries { last, mut entries, .. }| {
+        entries.drain(..=cursor.number as usize);
+        PublishedEntries { after: cursor, last, entries }
     });
-    let mut at = rest.as_ref().map_or(place, |rest| rest.last);
+    let mut at = rest.as_ref().map_or(cursor, |rest| rest.last);
     let (mut calls, mut bytes) = (Vec::from_iter(rest), 0);
-    while at != head && bytes < BEHIND_BYTES_MAX {
+    while at != head && bytes < BACKLOG_BYTES_MAX {
         let Some(next) = read(at.call.wrapping_add(1))?.filter(|next| next.after == at) else { break };
         (at, bytes) = (next.last, bytes + next.bytes());
         calls.push(next);
     }
     Ok(match calls.is_empty() {
-        true => Behind::Gap,
-        false if at == head => Behind::All(calls),
-        false => Behind::Some(calls),
+        true => FeedBacklog::Gap,
+        false if at == head => FeedBacklog::All(calls),
+        false => FeedBacklog::Some(calls),
     })
 }
 
-/// Where a follower goes on whose question has seen this head: at the place that it names, if it can.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn place_of(
+/// Returns the cursor at which a subscriber resumes after its query saw `head`: `after` if the feed still
+/// covers it, otherwise `head`.
+pub fn resume_cursor(
     rules: impl Rules,
     view: &dyn StateView,
     (key, head): (&str, EventId),
     after: Option<EventId>,
 ) -> Result<EventId, StateError> {
     match after {
-        Some(after) if behind(rules, view, key, after)? != Behind::Gap => Ok(after),
+        Some(after) if read_backlog(rules, view, key, after)? != FeedBacklog::Gap => Ok(after),
         _ => Ok(head),
     }
 }
 
-/// Up to where the log is committed before entries leave, where it ends at `last` with them (rule 41).
-pub fn told_after(rules: impl Rules, last: Position) -> Position {
+/// Returns the log position that must be committed before entries are sent. `last` is the end of the log,
+/// including the entries (rule 41).
+pub fn event_gate(rules: impl Rules, last: Position) -> Position {
     if rules.holds(Rule::EventLeavesCommitted) { last } else { Position(0) }
 }
 
-/// Up to where the log is committed before a hint leaves, where it ends at `last` when the call gives it (rule 42).
-pub fn hinted_after(rules: impl Rules, last: Position) -> Position {
+/// Returns the log position that must be committed before an ephemeral event is sent. `last` is the end of
+/// the log when the call emitted it (rule 42).
+pub fn ephemeral_event_gate(rules: impl Rules, last: Position) -> Position {
     if rules.holds(Rule::HintOfCommitted) { last } else { Position(0) }
 }
 
-/// Whether anybody follows an object.
+/// Whether an object has subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Followers {
-    /// Somebody does.
+pub enum SubscriberPresence {
     Some,
-    /// Nobody does, as far as its owner knows.
+    /// None that the owner knows of.
     None,
 }
 
-/// What is written when the timer of a feed fires.
-///
-/// # Errors
-/// As [`Timer::encode`].
-pub fn looked(key: &str, timer: &Timer, followers: Followers, now: u64) -> Result<Write, StateError> {
-    let method = match followers {
-        Followers::Some => "",
-        Followers::None if timer.method == UNFOLLOWED => return Ok(removed()),
-        Followers::None => UNFOLLOWED,
+/// Returns the write to make when a feed's cleanup timer fires.
+pub fn handle_cleanup_timer(
+    key: &str,
+    timer: &Timer,
+    subscribers: SubscriberPresence,
+    now: u64,
+) -> Result<Write, StateError> {
+    let method = match subscribers {
+        SubscriberPresence::Some => "",
+        SubscriberPresence::None if timer.method == IDLE_METHOD => return Ok(staged_removal()),
+        SubscriberPresence::None => IDLE_METHOD,
     };
-    let mut next = Timer::of_host(now + LOOK_EVERY_MS);
+    let mut next = Timer::internal(now + IDLE_CHECK_INTERVAL_MS);
     next.method.push_str(method);
-    alarm_of(key).write(Some(&next))
+    cleanup_timer(key).write(Some(&next))
 }
 
-/// Whether a row is a feed's. These count towards no bound of the state, and no backup has them.
-pub fn is_of_feed(row: &[u8]) -> bool {
+/// Whether a row belongs to a feed. These rows count towards no state limit, and are not backed up.
+pub fn is_feed_row(row: &[u8]) -> bool {
     let timer = match row.first() {
-        Some(&TIMERS) => TimerName::of_row(row),
-        Some(&DUE) => due_row(row).map(|(_, timer)| timer),
+        Some(&TIMERS) => TimerName::from_row(row),
+        Some(&DUE) => parse_due_row(row).map(|(_, timer)| timer),
         _ => None,
     };
-    row.starts_with(&HEADS) || row.starts_with(&EVENTS) || timer.is_some_and(|timer| timer.name == FOLLOWED)
+    row.starts_with(&HEADS)
+        || row.starts_with(&EVENTS)
+        || timer.is_some_and(|timer| timer.name == FEED_CLEANUP)
 }
 
-fn by_chance(rules: impl Rules, word: u32) -> u32 {
-    if rules.holds(Rule::EventIdByChance) { word } else { 0 }
+fn effective_nonce(rules: impl Rules, nonce: u32) -> u32 {
+    if rules.holds(Rule::EventIdByChance) { nonce } else { 0 }
 }
 
-fn alarm_of(key: &str) -> TimerName<'_> {
-    TimerName { key, name: FOLLOWED }
+fn cleanup_timer(key: &str) -> TimerName<'_> {
+    TimerName { key, name: FEED_CLEANUP }
 }
 
 fn head_row(key: &str) -> Bytes {
@@ -288,7 +279,7 @@ fn head_row(key: &str) -> Bytes {
 }
 
 fn call_row(key: &str, call: u64) -> Bytes {
-    [&EVENTS, key.as_bytes(), &[0, (call % CALLS_KEPT) as u8]].concat().into()
+    [&EVENTS, key.as_bytes(), &[0, (call % CALLS_RETAINED) as u8]].concat().into()
 }
 
 #[cfg(test)]
@@ -298,67 +289,72 @@ mod tests {
     use shardloom_sharding::protocol::rules::AllRules;
 
     use super::*;
-    use crate::bounds::WriteBounds;
-    use crate::memory::Rows;
+    use crate::limits::WriteLimits;
+    use crate::memory::MemoryState;
     use crate::timers::with_index;
 
-    fn event(topic: &str, data: &str) -> Entry {
-        Entry::Event(Event { topic: topic.into(), data: data.into() })
+    fn event(topic: &str, data: &str) -> FeedEntry {
+        FeedEntry::Event(FeedEvent { topic: topic.into(), data: data.into() })
     }
 
-    fn write(rows: &mut Rows, staged: Write) -> Option<News> {
-        let (writes, news) = kept(AllRules, rows, ("b7", staged), 7).unwrap();
+    fn write(rows: &mut MemoryState, staged: Write) -> Option<FeedNotification> {
+        let (writes, notification) = resolve_staged(AllRules, rows, ("b7", staged), 7).unwrap();
         rows.apply(with_index(rows, writes).unwrap());
-        news
+        notification
     }
 
-    fn followed() -> (Rows, EventId) {
-        let (mut rows, (first, writes)) = (Rows::default(), begun(AllRules, "b7", 5, 0).unwrap());
+    fn new_feed() -> (MemoryState, EventId) {
+        let (mut rows, (first, writes)) = (MemoryState::default(), create(AllRules, "b7", 5, 0).unwrap());
         rows.apply(with_index(&rows, writes).unwrap());
         (rows, first)
     }
 
     #[test]
-    fn nothing_is_kept_without_a_follower() {
-        let mut rows = Rows::default();
-        assert_eq!((write(&mut rows, staged(&[event("a", "1")])), rows.0.len()), (None, 0));
+    fn events_are_dropped_without_subscribers() {
+        let mut rows = MemoryState::default();
+        assert_eq!((write(&mut rows, stage_entries(&[event("a", "1")])), rows.0.len()), (None, 0));
     }
 
     #[test]
-    fn a_follower_goes_on_in_the_midst_of_a_call_until_that_is_written_over() {
-        let (mut rows, first) = followed();
-        write(&mut rows, staged(&[event("a", "1"), event("a", "2")]));
+    fn resumes_mid_call_until_overwritten() {
+        let (mut rows, first) = new_feed();
+        write(&mut rows, stage_entries(&[event("a", "1"), event("a", "2")]));
         let (within, last) =
             (EventId { call: 1, number: 0, word: 7 }, EventId { call: 1, number: 1, word: 7 });
-        let rest = Published { after: within, last, entries: vec![event("a", "2")] };
-        assert_eq!(behind(AllRules, &rows, "b7", within), Ok(Behind::All(vec![rest])));
+        let rest = PublishedEntries { after: within, last, entries: vec![event("a", "2")] };
+        assert_eq!(read_backlog(AllRules, &rows, "b7", within), Ok(FeedBacklog::All(vec![rest])));
         for wrong in [
             EventId { word: 8, ..within },
             EventId { number: 2, ..within },
             EventId { call: u64::MAX, ..last },
         ] {
-            assert_eq!(behind(AllRules, &rows, "b7", wrong), Ok(Behind::Gap), "{wrong}");
+            assert_eq!(read_backlog(AllRules, &rows, "b7", wrong), Ok(FeedBacklog::Gap), "{wrong}");
         }
-        for _ in 0..CALLS_KEPT {
-            write(&mut rows, staged(&[event("a", "3")]));
+        for _ in 0..CALLS_RETAINED {
+            write(&mut rows, stage_entries(&[event("a", "3")]));
         }
-        let is_kept = |place| behind(AllRules, &rows, "b7", place) != Ok(Behind::Gap);
-        assert_eq!([first, within, last].map(is_kept), [false, false, true]);
+        let is_retained = |cursor| read_backlog(AllRules, &rows, "b7", cursor) != Ok(FeedBacklog::Gap);
+        assert_eq!([first, within, last].map(is_retained), [false, false, true]);
     }
 
     #[test]
-    fn the_second_look_in_vain_leaves_no_row() {
+    fn second_idle_check_removes_feed() {
         for calls in [0, 3, 200] {
-            let (mut rows, _) = followed();
-            (0..calls).for_each(|_| drop(write(&mut rows, staged(&[event("a", "1")]))));
-            assert!(rows.0.keys().all(|row| is_of_feed(row)));
-            for followers in [Followers::None, Followers::Some, Followers::None, Followers::None] {
-                let timer = alarm_of("b7").read(&rows).unwrap().expect("the feed is there");
-                match looked("b7", &timer, followers, 0).unwrap() {
+            let (mut rows, _) = new_feed();
+            (0..calls).for_each(|_| drop(write(&mut rows, stage_entries(&[event("a", "1")]))));
+            assert!(rows.0.keys().all(|row| is_feed_row(row)));
+            for subscribers in [
+                SubscriberPresence::None,
+                SubscriberPresence::Some,
+                SubscriberPresence::None,
+                SubscriberPresence::None,
+            ] {
+                let timer = cleanup_timer("b7").read(&rows).unwrap().expect("the feed is there");
+                match handle_cleanup_timer("b7", &timer, subscribers, 0).unwrap() {
                     removal if is_staged(&removal) => {
-                        assert_eq!(write(&mut rows, removal), Some(News::Removed))
+                        assert_eq!(write(&mut rows, removal), Some(FeedNotification::Removed))
                     }
-                    alarm => rows.apply(with_index(&rows, vec![alarm]).unwrap()),
+                    timer_write => rows.apply(with_index(&rows, vec![timer_write]).unwrap()),
                 }
             }
             assert_eq!(rows.0.len(), 0);
@@ -366,14 +362,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_call_may_publish_fits_a_row_and_needs_no_room_in_the_state() {
-        let bounds = WriteBounds { state_bytes: 0, ..WriteBounds::default() };
-        let mut call = Transaction::new(Arc::new(Rows::default()), bounds);
+    fn events_fit_row_and_bypass_quota() {
+        let limits = WriteLimits { state_bytes: 0, ..WriteLimits::default() };
+        let mut call = Transaction::new(Arc::new(MemoryState::default()), limits);
         for topic in ["", "state", "error", "*", "a b", "a,b", "a\nid: 1", &"a".repeat(129)] {
-            assert!(matches!(call.publish("b7", event(topic, "")), Err(Refused::Invalid(_))), "{topic:?}");
+            assert!(matches!(call.publish("b7", event(topic, "")), Err(Rejection::Invalid(_))), "{topic:?}");
         }
         while call.publish("b7", event("a", "")).is_ok() {}
-        let (mut rows, _) = followed();
+        let (mut rows, _) = new_feed();
         write(&mut rows, call.into_writes().remove(0)).expect("somebody follows");
         assert!(rows.0.values().all(|row| row.len() < 60 << 10));
     }

@@ -12,8 +12,8 @@ use shardloom_sharding::protocol::rules::AllRules;
 
 use crate::inbox;
 use crate::key_layout::OUTBOX;
-use crate::messages::{Channel, RETAINED, Sent, decode, encode, sender_of_mark};
-use crate::outbox::ASIDE;
+use crate::messages::{Channel, RETAINED, SentMessage, decode, encode, sender_of_mark};
+use crate::outbox::UNROUTABLE;
 use crate::state::StateError;
 
 /// The location of a channel's delivery mark, in the receiver's state.
@@ -38,7 +38,7 @@ impl OutgoingMessage {
         if !matches!(row.first(), Some(&(OUTBOX | RETAINED))) {
             return None;
         }
-        let (to, name) = Channel::of_row(row).filter(|(to, _)| to.shard != ASIDE)?;
+        let (to, name) = Channel::from_row(row).filter(|(to, _)| to.shard != UNROUTABLE)?;
         let row = Channel { workload: sender, shard, origin: to.origin }.mark();
         let mark = MarkLocation { shard: to.shard, workload: to.workload.to_owned(), row };
         Some(OutgoingMessage { mark, name })
@@ -46,23 +46,21 @@ impl OutgoingMessage {
 
     /// Converts the message to a row of an [extract](crate::extract), if it is addressed to this object.
     /// The row's key is the key of the channel's mark, followed by the message's name.
-    ///
-    /// # Errors
-    /// As [`encode`].
     pub fn extract_row(
         &self,
         (workload, key): (&str, &str),
         value: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, StateError> {
         // An unreadable message is never delivered, so it belongs to no object.
-        let (Some((sender, _)), Ok(sent)) = (sender_of_mark(&self.mark.row), decode::<Sent>(value)) else {
+        let (Some((sender, _)), Ok(sent)) = (sender_of_mark(&self.mark.row), decode::<SentMessage>(value))
+        else {
             return Ok(None);
         };
         if self.mark.workload != workload || sent.to != key {
             return Ok(None);
         }
         let row = [&self.mark.row[..], &self.name.to_bytes()].concat();
-        Ok(Some((row.into(), encode(&inbox::arriving(sender, sent).1)?.into())))
+        Ok(Some((row.into(), encode(&inbox::to_incoming(sender, sent).1)?.into())))
     }
 
     /// Whether both messages use the same channel.
@@ -76,18 +74,18 @@ impl OutgoingMessage {
 pub struct DeliveryMarks(BTreeMap<MarkLocation, Option<MessageName>>);
 
 impl DeliveryMarks {
-    /// Selects the channels of these messages. Their marks are unknown until [`DeliveryMarks::see`].
+    /// Selects the channels of these messages. Their marks are unknown until [`DeliveryMarks::add_row`].
     pub fn for_messages<'a>(messages: impl IntoIterator<Item = &'a OutgoingMessage>) -> DeliveryMarks {
         DeliveryMarks(messages.into_iter().map(|message| (message.mark.clone(), None)).collect())
     }
 
-    /// The shards that store the selected marks.
+    /// Returns the shards that store the selected marks.
     pub fn shards(&self) -> BTreeSet<ShardId> {
         self.0.keys().map(|mark| mark.shard).collect()
     }
 
     /// Records a row of `workload` on `shard`, if it is a selected mark.
-    pub fn see(&mut self, shard: ShardId, workload: &str, row: Bytes, value: &[u8]) {
+    pub fn add_row(&mut self, shard: ShardId, workload: &str, row: Bytes, value: &[u8]) {
         if sender_of_mark(&row).is_some()
             && let Some(mark) = self.0.get_mut(&MarkLocation { shard, workload: workload.to_owned(), row })
         {
@@ -121,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_mark_of_its_own_channel_covers_a_message() {
+    fn only_own_channel_mark_applies() {
         let messages = [message(RETAINED, 4), message(OUTBOX, 5), message(RETAINED, 6)];
         let mut marks = DeliveryMarks::for_messages(&messages);
         assert_eq!(marks.shards(), BTreeSet::from([TO.shard]));
@@ -132,16 +130,16 @@ mod tests {
             (TO.shard, "shop", Channel { shard: ShardId(3), ..FROM }),
             (TO.shard, "shop", Channel { workload: "other", ..FROM }),
         ] {
-            marks.see(shard, workload, channel.mark(), &name(9).to_bytes());
+            marks.add_row(shard, workload, channel.mark(), &name(9).to_bytes());
         }
         assert!(!messages.iter().any(|message| marks.is_delivered(message)));
-        marks.see(TO.shard, "shop", FROM.mark(), &name(5).to_bytes());
+        marks.add_row(TO.shard, "shop", FROM.mark(), &name(5).to_bytes());
         assert_eq!(messages.map(|message| marks.is_delivered(&message)), [true, true, false]);
     }
 
     #[test]
-    fn unroutable_messages_and_other_rows_are_ignored() {
-        for row in [Channel { shard: ASIDE, ..TO }.row(name(1)), FROM.mark(), Bytes::new()] {
+    fn ignores_unroutable_messages_and_other_rows() {
+        for row in [Channel { shard: UNROUTABLE, ..TO }.row(name(1)), FROM.mark(), Bytes::new()] {
             assert!(OutgoingMessage::parse(SENDER, "till", &row).is_none());
         }
     }

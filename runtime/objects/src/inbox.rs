@@ -1,290 +1,297 @@
-//! Messages at their receiver: they arrive as rows, and are carried out one after another in their key's turn.
+//! The receiving side of messages. They are stored as rows, and each key executes its messages one at a time.
 //!
-//! While any waits for a key, the key has a timer of the host's own ([`MESSAGES`]): it fires for the oldest
-//! one, and has the pauses where that has to be tried again. So the others wait behind it, and no other key
-//! does (rule 36). Whoever writes what is returned here has leave to change the rows that objects share.
+//! A key with pending messages has an internal timer ([`MESSAGES`]). It fires for the oldest message, and
+//! carries the backoff if that must be retried. A failing message therefore blocks later messages for its
+//! key, but no other key (rule 36). The caller must hold the lock on shared rows when it applies the writes
+//! returned here.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use shardloom_protocol::messages::{Delivery, MessageAct, MessageTurn};
+use shardloom_protocol::messages::{Delivery, MessageAction, MessageCommand};
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::{AllRules, Rule, Rules};
-use shardloom_sharding::timers::Run;
+use shardloom_sharding::timers::RunOutcome;
 
-use crate::messages::{Arrived, Channel, GIVEN_UP, NEXT, Sent, WAITING, before, decode, encode, of_row, row};
-use crate::rows::after;
+use crate::messages::{
+    Channel, DEAD_LETTER, InboxMessage, NEXT, PENDING, SentMessage, decode, encode, inbox_prefix,
+    parse_inbox_row, row,
+};
+use crate::rows::next_key;
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{MESSAGES, Timer, TimerName};
 
-/// For how many milliseconds a key's timer keeps its date while its messages run. Each new date is three
-/// rows more in the log; with an old one the key stays ahead of all others.
-const DATE_KEPT_MS: u64 = 1_000;
-/// Bytes of a row that the database takes. A client's message that fills them has no room for a reason.
+/// How long a key's timer retains its due time while its messages run. Each new due time adds three rows to
+/// the log, but an old one keeps the key ahead of all others.
+const DUE_TIME_REUSE_MS: u64 = 1_000;
+/// The database's row size limit. A client's message that fills a row is stored without its last error.
 const ROW_BYTES_MAX: usize = 60 << 10;
 
-/// A message that arrives, and the key that it is for.
-pub type Arriving = (String, Arrived);
+/// A destination key and its message.
+pub type IncomingMessage = (String, InboxMessage);
 
-/// What is written, and by how many the messages that wait become more.
+/// A set of writes, and their effect on the number of pending messages.
 #[derive(Debug, Default)]
-pub struct Changed {
-    /// The rows.
+pub struct InboxUpdate {
     pub writes: Vec<Write>,
-    /// Below 0 where they become fewer.
-    pub waiting: isize,
+    /// The change in the number of pending messages.
+    pub pending_delta: isize,
 }
 
-/// The keys that the messages of a delivery are for. It is taken only if all of them belong to the shard: its sender may
-/// have gone by another shard function, and sends those that have moved anew.
-///
-/// # Errors
-/// A message cannot be read.
-pub fn keys(delivery: &Delivery) -> Result<BTreeSet<String>, StateError> {
-    delivery.messages.iter().map(|(_, sent)| decode(sent).map(|sent: Sent| sent.to)).collect()
+/// Returns the destination keys of a delivery. The delivery is accepted only if all of them belong to the
+/// shard. The sender may have used a different shard function, and resends the messages whose shard changed.
+pub fn destination_keys(delivery: &Delivery) -> Result<BTreeSet<String>, StateError> {
+    delivery.messages.iter().map(|(_, sent)| decode(sent).map(|sent: SentMessage| sent.to)).collect()
 }
 
-/// The messages of a delivery that have not arrived before (rule 35), and the mark that says that they have.
-/// Those that are not `wanted` end here.
-///
-/// # Errors
-/// The state, or a message, cannot be read.
-pub fn delivered(
+/// Returns the messages of a delivery that have not arrived before (rule 35), and the write that advances the
+/// delivery mark. Messages for which `wanted` returns false are dropped.
+pub fn accept_delivery(
     rules: impl Rules,
     view: &dyn StateView,
     delivery: &Delivery,
-    wanted: impl Fn(&Sent) -> bool,
-) -> Result<(Vec<Arriving>, Option<Write>), StateError> {
+    wanted: impl Fn(&SentMessage) -> bool,
+) -> Result<(Vec<IncomingMessage>, Option<Write>), StateError> {
     let channel = Channel { workload: &delivery.from, shard: delivery.from_shard, origin: delivery.origin };
     let mark = view.get(&channel.mark())?.as_deref().and_then(MessageName::from_bytes);
     let (mut new, mut last) = (Vec::new(), None);
     for (name, sent) in delivery.messages.iter().filter(|(name, _)| name.is_new(rules, mark)) {
         last = Some(name);
-        new.extend(Some(decode(sent)?).filter(&wanted).map(|sent| arriving(&delivery.from, sent)));
+        new.extend(Some(decode(sent)?).filter(&wanted).map(|sent| to_incoming(&delivery.from, sent)));
     }
     let mark = last.map(|name| Write { key: channel.mark(), value: Some(name.to_bytes().to_vec().into()) });
     Ok((new, mark))
 }
 
-/// Up to where the receiver's log is committed before a delivery is answered, where it ends at `last` with what that has
-/// written. A delivery that has brought nothing new waits, too: the one before it may still be lost (rule 35).
-pub fn confirmed_after(rules: impl Rules, last: Position) -> Position {
+/// Returns the log position that the receiver must commit before it confirms a delivery. `last` is the end of
+/// the log, including the delivery's writes. A duplicate delivery also waits, because the original could
+/// still be lost (rule 35).
+pub fn confirmation_gate(rules: impl Rules, last: Position) -> Position {
     if rules.holds(Rule::MessageConfirmedCommitted) { last } else { Position(0) }
 }
 
-/// A message that this workload has sent, as it arrives.
-pub fn arriving(workload: &str, Sent { from, to, method, body, .. }: Sent) -> Arriving {
+/// Converts a message sent by `workload` to its inbox form.
+pub fn to_incoming(
+    workload: &str,
+    SentMessage { from, to, method, body, .. }: SentMessage,
+) -> IncomingMessage {
     let from = Some((workload.to_owned(), from));
-    (to, Arrived { from, method, headers: Vec::new(), body, ticket: None, trouble: None })
+    (to, InboxMessage { from, method, headers: Vec::new(), body, ticket: None, trouble: None })
 }
 
-/// Has messages wait, behind all others.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn keep(view: &dyn StateView, arriving: Vec<Arriving>, now: u64) -> Result<Changed, StateError> {
-    if arriving.is_empty() {
-        return Ok(Changed::default());
+/// Appends messages to their keys' inboxes.
+pub fn enqueue(
+    view: &dyn StateView,
+    incoming: Vec<IncomingMessage>,
+    now: u64,
+) -> Result<InboxUpdate, StateError> {
+    if incoming.is_empty() {
+        return Ok(InboxUpdate::default());
     }
-    let waiting = arriving.len() as isize;
+    let waiting = incoming.len() as isize;
     let mut number = next_number(view)?;
-    let (mut writes, mut keys) = (Vec::with_capacity(arriving.len() + 2), BTreeSet::new());
-    for (key, message) in arriving {
-        writes.push(Write { key: row(WAITING, &key, number), value: Some(encode(&message)?.into()) });
+    let (mut writes, mut keys) = (Vec::with_capacity(incoming.len() + 2), BTreeSet::new());
+    for (key, message) in incoming {
+        writes.push(Write { key: row(PENDING, &key, number), value: Some(encode(&message)?.into()) });
         number += 1;
         keys.insert(key);
     }
     writes.push(Write { key: Bytes::from_static(&NEXT), value: Some(number.to_be_bytes().to_vec().into()) });
     for key in keys {
-        // One that is there has its own date: the oldest message may have to be tried again.
-        if view.get(&timer_of(&key).row())?.is_none() {
-            writes.push(timer_of(&key).write(Some(&Timer::of_host(now)))?);
+        // Leave an existing timer unchanged, because the oldest message may be waiting for a retry.
+        if view.get(&inbox_timer(&key).row())?.is_none() {
+            writes.push(inbox_timer(&key).write(Some(&Timer::internal(now)))?);
         }
     }
-    Ok(Changed { writes, waiting })
+    Ok(InboxUpdate { writes, pending_delta: waiting })
 }
 
-/// The number that the next message gets.
+/// Returns the number that the next message will get.
 pub(crate) fn next_number(view: &dyn StateView) -> Result<u64, StateError> {
     Ok(view.get(&NEXT)?.and_then(|row| row[..].try_into().ok()).map_or(0, u64::from_be_bytes))
 }
 
-/// What becomes of a key's timer once its oldest messages are removed: it remembers none of their tries.
-pub(crate) fn begin_anew(view: &dyn StateView, key: &str, now: u64) -> Result<Write, StateError> {
-    timer_of(key).write(first_row(AllRules, view, key)?.map(|_| Timer::of_host(now)).as_ref())
+/// Resets a key's timer after its oldest messages were removed, which discards their retry state.
+pub(crate) fn reset_timer(view: &dyn StateView, key: &str, now: u64) -> Result<Write, StateError> {
+    inbox_timer(key).write(first_row(AllRules, view, key)?.map(|_| Timer::internal(now)).as_ref())
 }
 
-/// The message that a key carries out next, and its number: the oldest one.
-///
-/// # Errors
-/// The state, or the message, cannot be read.
+/// Returns a key's oldest pending message and its number.
 pub fn next(
     rules: impl Rules,
     view: &dyn StateView,
     key: &str,
-) -> Result<Option<(u64, Arrived)>, StateError> {
+) -> Result<Option<(u64, InboxMessage)>, StateError> {
     first_row(rules, view, key)?.map(|(number, message)| Ok((number, decode(&message)?))).transpose()
 }
 
-/// Sees to a key that has its turn and no [`next`] message. Either somebody has removed that, or it cannot be read: then
-/// it is given up as it is, and the others go on.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn pass_over(view: &dyn StateView, key: &str, now: u64) -> Result<Changed, StateError> {
+/// Handles a key whose timer fired without a valid [`next`] message. The message was either removed or is
+/// unreadable. An unreadable message is dead-lettered unchanged, so that later ones can run.
+pub fn skip_unreadable(view: &dyn StateView, key: &str, now: u64) -> Result<InboxUpdate, StateError> {
     let first = first_row(AllRules, view, key)?;
-    let Some((number, message)) = first.filter(|(_, message)| decode::<Arrived>(message).is_err()) else {
-        return Ok(Changed { writes: next_turn(view, key, None, now)?.into_iter().collect(), waiting: 0 });
+    let Some((number, message)) = first.filter(|(_, message)| decode::<InboxMessage>(message).is_err())
+    else {
+        return Ok(InboxUpdate {
+            writes: advance_timer(view, key, None, now)?.into_iter().collect(),
+            pending_delta: 0,
+        });
     };
-    let moved = [(WAITING, None), (GIVEN_UP, Some(message))];
+    let moved = [(PENDING, None), (DEAD_LETTER, Some(message))];
     let moved = moved.map(|(kind, value)| Write { key: row(kind, key, number), value });
-    Ok(Changed {
-        writes: moved.into_iter().chain(next_turn(view, key, Some(number), now)?).collect(),
-        waiting: -1,
+    Ok(InboxUpdate {
+        writes: moved.into_iter().chain(advance_timer(view, key, Some(number), now)?).collect(),
+        pending_delta: -1,
     })
 }
 
-/// What becomes of a message that was tried: it is over, is given up, or is tried again before all others
-/// for its key. `trouble` says why, unless it is done.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn tried(
+/// Records the outcome of an attempt. The message is removed, dead-lettered, or retried before all others for
+/// its key. `last_error` is the reason for a failure.
+pub fn record_attempt(
     view: &dyn StateView,
-    (key, number, message): (&str, u64, &Arrived),
-    (run, trouble): (Run, Option<String>),
+    (key, number, message): (&str, u64, &InboxMessage),
+    (run, last_error): (RunOutcome, Option<String>),
     now: u64,
-) -> Result<Changed, StateError> {
-    let troubled = |kind| -> Result<Write, StateError> {
-        let told = encode(&Arrived { trouble: trouble.clone(), ..message.clone() })?;
-        let message = if told.len() <= ROW_BYTES_MAX { told } else { encode(message)? };
+) -> Result<InboxUpdate, StateError> {
+    let write_with_error = |kind| -> Result<Write, StateError> {
+        let with_error = encode(&InboxMessage { trouble: last_error.clone(), ..message.clone() })?;
+        let message = if with_error.len() <= ROW_BYTES_MAX { with_error } else { encode(message)? };
         Ok(Write { key: row(kind, key, number), value: Some(message.into()) })
     };
-    let timer = timer_of(key).read(view)?.and_then(|timer| timer.after(run, trouble.clone(), now));
-    if let Some(again) = timer.filter(|timer| timer.schedule.due.is_some()) {
-        return Ok(Changed {
-            writes: vec![timer_of(key).write(Some(&again))?, troubled(WAITING)?],
-            waiting: 0,
+    let timer = inbox_timer(key).read(view)?.and_then(|timer| timer.after_run(run, last_error.clone(), now));
+    if let Some(retry) = timer.filter(|timer| timer.schedule.due.is_some()) {
+        return Ok(InboxUpdate {
+            writes: vec![inbox_timer(key).write(Some(&retry))?, write_with_error(PENDING)?],
+            pending_delta: 0,
         });
     }
-    let mut writes = vec![Write { key: row(WAITING, key, number), value: None }];
-    if run != Run::Done {
-        writes.push(troubled(GIVEN_UP)?);
+    let mut writes = vec![Write { key: row(PENDING, key, number), value: None }];
+    if run != RunOutcome::Done {
+        writes.push(write_with_error(DEAD_LETTER)?);
     }
-    writes.extend(next_turn(view, key, Some(number), now)?);
-    Ok(Changed { writes, waiting: -1 })
+    writes.extend(advance_timer(view, key, Some(number), now)?);
+    Ok(InboxUpdate { writes, pending_delta: -1 })
 }
 
-/// Does to a message what somebody has asked by hand; nothing if there is no such message. One that waits
-/// keeps its place, and the key's oldest is tried at once.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn by_hand(view: &dyn StateView, key: &str, turn: MessageTurn, now: u64) -> Result<Changed, StateError> {
-    let removal = |kind| Write { key: row(kind, key, turn.number), value: None };
-    if let Some(message) = view.get(&removal(GIVEN_UP).key)? {
-        let mut changed = match turn.act {
-            MessageAct::RunAgain => {
-                keep(view, vec![(key.to_owned(), Arrived { trouble: None, ..decode(&message)? })], now)?
-            }
-            MessageAct::Drop => Changed::default(),
-        };
-        changed.writes.push(removal(GIVEN_UP));
-        return Ok(changed);
-    }
-    if view.get(&removal(WAITING).key)?.is_none() {
-        return Ok(Changed::default());
-    }
-    if turn.act == MessageAct::RunAgain {
-        return Ok(Changed { writes: vec![timer_of(key).write(Some(&Timer::of_host(now)))?], waiting: 0 });
-    }
-    let mut writes = vec![removal(WAITING)];
-    if first_row(AllRules, view, key)?.is_some_and(|(oldest, _)| oldest == turn.number) {
-        writes.extend(next_turn(view, key, Some(turn.number), now)?);
-    }
-    Ok(Changed { writes, waiting: -1 })
-}
-
-/// What becomes of a key's timer once the message of this number is over: it stays for the next one, and
-/// goes with the last.
-fn next_turn(
+/// Applies an operator's action to a message, if it exists. Retrying a pending message preserves its
+/// position, and runs the key's oldest message immediately.
+pub fn apply_manual_action(
     view: &dyn StateView,
     key: &str,
-    over: Option<u64>,
+    command: MessageCommand,
+    now: u64,
+) -> Result<InboxUpdate, StateError> {
+    let removal = |kind| Write { key: row(kind, key, command.number), value: None };
+    if let Some(message) = view.get(&removal(DEAD_LETTER).key)? {
+        let mut changed = match command.act {
+            MessageAction::RunAgain => enqueue(
+                view,
+                vec![(key.to_owned(), InboxMessage { trouble: None, ..decode(&message)? })],
+                now,
+            )?,
+            MessageAction::Drop => InboxUpdate::default(),
+        };
+        changed.writes.push(removal(DEAD_LETTER));
+        return Ok(changed);
+    }
+    if view.get(&removal(PENDING).key)?.is_none() {
+        return Ok(InboxUpdate::default());
+    }
+    if command.act == MessageAction::RunAgain {
+        return Ok(InboxUpdate {
+            writes: vec![inbox_timer(key).write(Some(&Timer::internal(now)))?],
+            pending_delta: 0,
+        });
+    }
+    let mut writes = vec![removal(PENDING)];
+    if first_row(AllRules, view, key)?.is_some_and(|(oldest, _)| oldest == command.number) {
+        writes.extend(advance_timer(view, key, Some(command.number), now)?);
+    }
+    Ok(InboxUpdate { writes, pending_delta: -1 })
+}
+
+/// Updates a key's timer after the message `finished` left the queue. The timer is removed with the last
+/// message.
+fn advance_timer(
+    view: &dyn StateView,
+    key: &str,
+    finished: Option<u64>,
     now: u64,
 ) -> Result<Option<Write>, StateError> {
-    let start = over.map_or_else(|| before(WAITING, key), |number| after(&row(WAITING, key, number)));
-    if view.scan(&start, Some(&end_of(key)), 1, 0)?.is_empty() {
-        return timer_of(key).write(None).map(Some);
+    let start =
+        finished.map_or_else(|| inbox_prefix(PENDING, key), |number| next_key(&row(PENDING, key, number)));
+    if view.scan(&start, Some(&inbox_end(key)), 1, 0)?.is_empty() {
+        return inbox_timer(key).write(None).map(Some);
     }
-    let is_recent = |due| (now.saturating_sub(DATE_KEPT_MS)..=now).contains(&due);
-    match timer_of(key).read(view)? {
+    let is_recent = |due| (now.saturating_sub(DUE_TIME_REUSE_MS)..=now).contains(&due);
+    match inbox_timer(key).read(view)? {
         Some(timer) if timer.schedule.tries == 0 && timer.schedule.due.is_some_and(is_recent) => Ok(None),
-        _ => timer_of(key).write(Some(&Timer::of_host(now))).map(Some),
+        _ => inbox_timer(key).write(Some(&Timer::internal(now))).map(Some),
     }
 }
 
 fn first_row(rules: impl Rules, view: &dyn StateView, key: &str) -> Result<Option<(u64, Bytes)>, StateError> {
-    let among = if rules.holds(Rule::MessagesInOrder) { 1 } else { 2 };
-    let found = view.scan(&before(WAITING, key), Some(&end_of(key)), among, usize::MAX)?.pop();
-    Ok(found.and_then(|(row, message)| Some((of_row(&row)?.1, message))))
+    let scan_rows = if rules.holds(Rule::MessagesInOrder) { 1 } else { 2 };
+    let found = view.scan(&inbox_prefix(PENDING, key), Some(&inbox_end(key)), scan_rows, usize::MAX)?.pop();
+    Ok(found.and_then(|(row, message)| Some((parse_inbox_row(&row)?.1, message))))
 }
 
-fn timer_of(key: &str) -> TimerName<'_> {
+fn inbox_timer(key: &str) -> TimerName<'_> {
     TimerName { key, name: MESSAGES }
 }
 
-fn end_of(key: &str) -> Vec<u8> {
-    [&[WAITING], key.as_bytes(), &[1]].concat()
+fn inbox_end(key: &str) -> Vec<u8> {
+    [&[PENDING], key.as_bytes(), &[1]].concat()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::Rows;
+    use crate::memory::MemoryState;
 
-    /// Three messages for a key, of which the first has failed at the time 0.
-    fn held_up() -> Rows {
+    /// Returns three messages for one key, the first of which failed at time 0.
+    fn blocked_inbox() -> MemoryState {
         let (from, headers, body) = (None, Vec::new(), Bytes::new());
-        let message = Arrived { from, method: "m".into(), headers, body, ticket: None, trouble: None };
-        let mut rows = Rows::default();
-        rows.apply(keep(&rows, vec![("k".to_owned(), message.clone()); 3], 0).unwrap().writes);
+        let message = InboxMessage { from, method: "m".into(), headers, body, ticket: None, trouble: None };
+        let mut rows = MemoryState::default();
+        rows.apply(enqueue(&rows, vec![("k".to_owned(), message.clone()); 3], 0).unwrap().writes);
         rows.apply(
-            tried(&rows, ("k", 0, &message), (Run::Failed, Some("trapped".into())), 0).unwrap().writes,
+            record_attempt(&rows, ("k", 0, &message), (RunOutcome::Failed, Some("trapped".into())), 0)
+                .unwrap()
+                .writes,
         );
         rows
     }
 
-    /// Which message is next after that, and whether it runs at once.
-    fn after_act(number: u64, act: MessageAct) -> (u64, bool) {
-        let mut rows = held_up();
-        rows.apply(by_hand(&rows, "k", MessageTurn { number, act }, 1).unwrap().writes);
-        let timer = timer_of("k").read(&rows).unwrap().unwrap();
+    /// Applies an action, and returns the next message's number and whether it runs immediately.
+    fn after_action(number: u64, act: MessageAction) -> (u64, bool) {
+        let mut rows = blocked_inbox();
+        rows.apply(apply_manual_action(&rows, "k", MessageCommand { number, act }, 1).unwrap().writes);
+        let timer = inbox_timer("k").read(&rows).unwrap().unwrap();
         (next(AllRules, &rows, "k").unwrap().unwrap().0, timer.fires(AllRules, MESSAGES, 1))
     }
 
     #[test]
-    fn a_message_that_is_tried_again_says_why() {
-        let (_, message) = next(AllRules, &held_up(), "k").unwrap().unwrap();
+    fn retried_message_records_last_error() {
+        let (_, message) = next(AllRules, &blocked_inbox(), "k").unwrap().unwrap();
         assert_eq!(message.trouble.as_deref(), Some("trapped"));
     }
 
     #[test]
-    fn those_behind_a_message_that_fails_go_on_at_once_and_in_order_when_somebody_sees_to_it() {
-        assert_eq!(after_act(0, MessageAct::Drop), (1, true));
-        assert_eq!(after_act(0, MessageAct::RunAgain), (0, true));
-        assert_eq!(after_act(2, MessageAct::RunAgain), (0, true));
-        assert_eq!(after_act(1, MessageAct::Drop), (0, false), "the one that fails is still there");
+    fn retry_or_drop_unblocks_inbox() {
+        assert_eq!(after_action(0, MessageAction::Drop), (1, true));
+        assert_eq!(after_action(0, MessageAction::RunAgain), (0, true));
+        assert_eq!(after_action(2, MessageAction::RunAgain), (0, true));
+        assert_eq!(after_action(1, MessageAction::Drop), (0, false), "the one that fails is still there");
     }
 
     #[test]
-    fn a_message_that_cannot_be_read_is_given_up_as_it_is() {
-        let (mut rows, newer) = (held_up(), Bytes::from_static(b"\x02"));
-        rows.0.insert(row(WAITING, "k", 0), newer.clone());
+    fn unreadable_message_is_dead_lettered() {
+        let (mut rows, newer) = (blocked_inbox(), Bytes::from_static(b"\x02"));
+        rows.0.insert(row(PENDING, "k", 0), newer.clone());
         assert!(next(AllRules, &rows, "k").is_err());
-        rows.apply(pass_over(&rows, "k", 1).unwrap().writes);
-        assert_eq!(rows.0.get(&row(GIVEN_UP, "k", 0)), Some(&newer));
+        rows.apply(skip_unreadable(&rows, "k", 1).unwrap().writes);
+        assert_eq!(rows.0.get(&row(DEAD_LETTER, "k", 0)), Some(&newer));
         assert_eq!(next(AllRules, &rows, "k").unwrap().unwrap().0, 1);
     }
 }

@@ -1,75 +1,75 @@
-//! How the keys of a workload's state on a shard are laid out.
+//! The key layout of a workload's state on a shard.
 //!
-//! A guest reaches its state in two ways, and neither sees what the other wrote:
+//! A guest accesses its state through two interfaces, and neither sees the other's rows:
 //!
-//! | first byte | then | whose |
+//! | first byte | followed by | used by |
 //! |---|---|---|
 //! | `0x00` | the guest's key | `shardloom:shard/store` |
-//! | `0x01` | length of the bucket's name (1 byte), the name, the guest's key | `wasi:keyvalue`, both drafts alike |
-//! | `0x02` to `0x0f` | what is kept for idempotency keys, [timers](crate::timers), [messages](crate::messages), when values [expire](crate::expiry), and parts of large ones | the server: no guest reaches it by these interfaces |
-//! | `0x10` | an object's key, `0x00`, and a key as in the first two rows | the object's, where each key has a state of its own |
+//! | `0x01` | length of the bucket name (1 byte), the name, the guest's key | `wasi:keyvalue`, both drafts |
+//! | `0x02` to `0x0f` | idempotency records, [timers](crate::timers), [messages](crate::messages), [TTLs](crate::expiry), and parts of large values | the server; not accessible through these interfaces |
+//! | `0x10` | an object's key, `0x00`, and a key as in the first two rows | the object, in object scope |
 //!
-//! The length before the name keeps buckets apart whose names begin alike. The layout is part of what is on
-//! disk.
+//! The length prefix separates buckets whose names share a prefix. This layout is part of the on-disk format.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::rows::{ERASED, Kind};
+use crate::rows::{ERASED, RowKind};
 
-const PLAIN: u8 = Kind::Value as u8;
-const BUCKET: u8 = Kind::BucketValue as u8;
-/// Begins the rows of timers.
-pub const TIMERS: u8 = Kind::Timer as u8;
-/// Begins the rows of messages that were sent.
-pub const OUTBOX: u8 = Kind::MessageSent as u8;
+const PLAIN: u8 = RowKind::Value as u8;
+const BUCKET: u8 = RowKind::BucketValue as u8;
+/// The first byte of timer rows.
+pub const TIMERS: u8 = RowKind::Timer as u8;
+/// The first byte of outbox rows.
+pub const OUTBOX: u8 = RowKind::MessageSent as u8;
 
-/// Bytes of a bucket's name: as many as its length byte can tell.
+/// Maximum size of a bucket name. Its length is encoded in one byte.
 pub const BUCKET_NAME_BYTES_MAX: usize = 255;
 
-/// A part of the state that one interface reaches: the bytes that its keys begin with.
+/// The part of the state that one interface accesses, identified by its key prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Space(Bytes);
+pub struct KeySpace(Bytes);
 
-impl Space {
-    /// What `shardloom:shard/store` reaches.
-    pub fn plain() -> Space {
-        Space(Bytes::from_static(&[PLAIN]))
+impl KeySpace {
+    /// Returns the key space of `shardloom:shard/store`.
+    pub fn plain() -> KeySpace {
+        KeySpace(Bytes::from_static(&[PLAIN]))
     }
 
-    /// A bucket of `wasi:keyvalue`; none where the name is too long.
-    pub fn bucket(name: &str) -> Option<Space> {
+    /// Returns the key space of a `wasi:keyvalue` bucket, or `None` if the name is too long.
+    pub fn bucket(name: &str) -> Option<KeySpace> {
         let length = u8::try_from(name.len()).ok()?;
         let mut prefix = BytesMut::with_capacity(2 + name.len());
         prefix.put_u8(BUCKET);
         prefix.put_u8(length);
         prefix.put_slice(name.as_bytes());
-        Some(Space(prefix.freeze()))
+        Some(KeySpace(prefix.freeze()))
     }
 
-    /// The timers of this key, which has no zero byte.
-    pub fn timers(key: &str) -> Space {
+    /// Returns the key space of a key's timers. The key must not contain a zero byte.
+    pub fn timers(key: &str) -> KeySpace {
         let mut prefix = BytesMut::with_capacity(key.len() + 2);
         prefix.put_u8(TIMERS);
         prefix.put_slice(key.as_bytes());
         prefix.put_u8(0);
-        Space(prefix.freeze())
+        KeySpace(prefix.freeze())
     }
 
-    /// The messages that the call under way sends to this workload, whose name has at most 255 bytes.
-    pub fn outbox(workload: &str) -> Space {
+    /// Returns the key space of the current call's messages to `workload`, whose name must be at most 255
+    /// bytes.
+    pub fn outbox(workload: &str) -> KeySpace {
         let mut prefix = BytesMut::with_capacity(workload.len() + 2);
         prefix.put_u8(OUTBOX);
         prefix.put_u8(workload.len() as u8);
         prefix.put_slice(workload.as_bytes());
-        Space(prefix.freeze())
+        KeySpace(prefix.freeze())
     }
 
-    /// The marks of objects that are erased.
-    pub(crate) fn erased() -> Space {
-        Space(Bytes::from_static(&ERASED))
+    /// Returns the key space of erasure markers.
+    pub(crate) fn erased() -> KeySpace {
+        KeySpace(Bytes::from_static(&ERASED))
     }
 
-    /// The guest's key as the state has it.
+    /// Converts a guest's key to a state key.
     pub fn key(&self, key: &[u8]) -> Bytes {
         let mut whole = BytesMut::with_capacity(self.0.len() + key.len());
         whole.put_slice(&self.0);
@@ -77,7 +77,7 @@ impl Space {
         whole.freeze()
     }
 
-    /// The first key after this part, of whatever length the keys in it are.
+    /// Returns the exclusive upper bound of this key space, for keys of any length.
     pub fn end(&self) -> Bytes {
         // The first byte is never 0xff, so there is always a byte to increment.
         let last = self.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
@@ -86,21 +86,20 @@ impl Space {
         end.freeze()
     }
 
-    /// The state's key as the guest knows it.
+    /// Converts a state key to a guest's key.
     pub fn guest_key(&self, key: &Bytes) -> Bytes {
         key.slice(self.0.len()..)
     }
 }
 
-/// The key in the state of a guest's key, in a bucket or in none; nothing where the bucket's name is too
-/// long.
-pub fn joined(bucket: Option<&str>, key: &[u8]) -> Option<Bytes> {
-    let space = bucket.map_or_else(|| Some(Space::plain()), Space::bucket)?;
+/// Returns the state key for a guest's key and optional bucket, or `None` if the bucket name is too long.
+pub fn join(bucket: Option<&str>, key: &[u8]) -> Option<Bytes> {
+    let space = bucket.map_or_else(|| Some(KeySpace::plain()), KeySpace::bucket)?;
     Some(space.key(key))
 }
 
-/// Of a key of the state, the bucket's name, if it is in one, and the guest's key; nothing for a key that no
-/// guest can have.
+/// Splits a state key into its optional bucket name and the guest's key. Returns `None` if it is not a
+/// guest's key.
 pub fn split(key: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     let (first, rest) = key.split_first()?;
     match *first {
@@ -119,35 +118,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_key_of_one_part_is_in_another() {
+    fn key_spaces_are_disjoint() {
         let parts = [
-            Space::plain(),
-            Space::bucket("").unwrap(),
-            Space::bucket("a").unwrap(),
-            Space::bucket("ab").unwrap(),
-            Space::bucket(&"z".repeat(255)).unwrap(),
+            KeySpace::plain(),
+            KeySpace::bucket("").unwrap(),
+            KeySpace::bucket("a").unwrap(),
+            KeySpace::bucket("ab").unwrap(),
+            KeySpace::bucket(&"z".repeat(255)).unwrap(),
         ];
         for part in &parts {
             for key in [&b""[..], b"\0", b"b", b"\xff\xff\xff"] {
                 let whole = part.key(key);
-                let within: Vec<&Space> =
+                let within: Vec<&KeySpace> =
                     parts.iter().filter(|part| part.key(b"") <= whole && whole < part.end()).collect();
                 assert_eq!(within, [part]);
                 assert_eq!(part.guest_key(&whole), key);
             }
         }
-        assert_eq!(Space::bucket(&"z".repeat(256)), None);
+        assert_eq!(KeySpace::bucket(&"z".repeat(256)), None);
     }
 
     #[test]
-    fn the_layout_is_what_is_on_disks() {
-        assert_eq!(Space::plain().key(b"k"), &b"\0k"[..]);
+    fn key_format_is_stable() {
+        assert_eq!(KeySpace::plain().key(b"k"), &b"\0k"[..]);
         assert_eq!(split(b"\0k"), Some((None, &b"k"[..])));
         assert_eq!(split(b"\x01\x02abk"), Some((Some(&b"ab"[..]), &b"k"[..])));
         assert_eq!([split(b""), split(b"\x01\x02a"), split(b"\x02k")], [None; 3]);
-        assert_eq!(Space::bucket("ab").unwrap().key(b"k"), &b"\x01\x02abk"[..]);
-        assert_eq!(Space::bucket("ab").unwrap().end(), &b"\x01\x02ac"[..]);
-        // UTF-8 has no 0xff, but a length may be.
-        assert_eq!(Space(Bytes::from_static(b"\x01\xff")).end(), &b"\x02"[..]);
+        assert_eq!(KeySpace::bucket("ab").unwrap().key(b"k"), &b"\x01\x02abk"[..]);
+        assert_eq!(KeySpace::bucket("ab").unwrap().end(), &b"\x01\x02ac"[..]);
+        // UTF-8 never contains 0xff, but the length byte can be 0xff.
+        assert_eq!(KeySpace(Bytes::from_static(b"\x01\xff")).end(), &b"\x02"[..]);
     }
 }

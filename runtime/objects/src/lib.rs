@@ -1,59 +1,60 @@
-//! What a key keeps beside its guest's values, and what follows from it: timers, messages, values that
-//! expire, parts of large values, replies, and events.
+//! The per-key data that is stored alongside a guest's values, and the logic on top of it: timers, messages,
+//! TTLs, parts of large values, idempotency records and events.
 //!
-//! This crate is pure. It reads rows through [`StateView`] and returns the changes to be written. It must
-//! never know a task, a clock, a disk or wasmtime, so the simulation runs it as it is.
+//! This crate is pure. It reads rows through [`StateView`] and returns the changes to write. It must never
+//! depend on tasks, clocks, disks or wasmtime, so that the simulation can run it unchanged.
 //!
 //! In reading order:
-//! - [`state`]: rows as they are read and changed; [`memory`] keeps some without a disk;
-//! - [`rows`]: every kind of row; [`key_layout`] and [`object`]: those that a guest reaches;
-//! - [`timers`], [`messages`], [`expiry`] with [`expiring`], [`parts`], [`replies`]: the bytes of each kind,
-//!   and what changes with it; [`calendar`]: dates as people say them;
-//! - [`outbox`]: what becomes of messages that are sent; [`inbox`]: and of those that arrive;
-//! - [`transaction`] with [`bounds`] and [`scan`]: what a call sees and may write; [`call`]: its other imports;
-//! - [`sweep`]: how what has expired goes; [`unexpired`]: what calls see meanwhile; [`erasure`]: how an object goes;
-//! - [`questions`]: calls that write nothing; [`feed`]: events at their owner; [`following`]: and at the nodes of followers;
-//!   [`sockets`]: how an object hears of their ends;
-//! - [`extract`]: one object out of a backup; [`rescoping`]: the rows of a shard as those of objects;
-//!   [`in_flight`]: which sent messages in a backup are already delivered;
-//! - [`turns`]: what runs next on a node, by what its [`looks`] find; [`channels`]: where it delivers next; [`waits`]: why
-//!   something has not run;
-//! - [`world`]: all of it for one workload, without a node, for the tests of handlers.
+//! - [`state`]: reading and changing rows; [`memory`]: an in-memory implementation;
+//! - [`rows`]: all row kinds; [`key_layout`] and [`object`]: the rows that a guest can access;
+//! - [`timers`], [`messages`], [`expiry`] with [`expiry_index`], [`parts`], [`replies`]: the encoding and
+//!   updates of each kind; [`calendar`]: calendar schedules;
+//! - [`outbox`]: sending messages; [`inbox`]: receiving them;
+//! - [`transaction`] with [`limits`] and [`scan`]: a call's reads and writes; [`call`]: its other imports;
+//! - [`sweep`]: removing expired values; [`unexpired`]: hiding them until then; [`erasure`]: erasing an
+//!   object;
+//! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
+//!   node; [`sockets`]: notifying an object of closed sockets;
+//! - [`extract`]: restoring one object from a backup; [`scope_migration`]: converting shard scope to object
+//!   scope; [`in_flight`]: which sent messages in a backup are already delivered;
+//! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
+//!   delivers next; [`waits`]: why a timer or message has not run;
+//! - [`test_host`]: all of the above for one workload, without a node, for handler tests.
 
 #![forbid(unsafe_code)]
 
-pub mod bounds;
 pub mod calendar;
 pub mod call;
 pub mod channels;
 pub mod erasure;
-pub mod expiring;
 pub mod expiry;
+pub mod expiry_index;
 pub mod extract;
 pub mod feed;
-pub mod following;
 pub mod in_flight;
 pub mod inbox;
 pub mod key_layout;
-pub mod looks;
+pub mod limits;
 pub mod memory;
 pub mod messages;
 pub mod object;
 pub mod outbox;
 pub mod parts;
-pub mod questions;
+pub mod queries;
 pub mod replies;
-pub mod rescoping;
 pub mod rows;
 pub mod scan;
+pub mod scope_migration;
 pub mod sockets;
 pub mod state;
+pub mod subscription;
 pub mod sweep;
+pub mod test_host;
+pub mod timer_scan;
+pub mod timer_scheduler;
 pub mod timers;
 pub mod transaction;
-pub mod turns;
 pub mod unexpired;
 pub mod waits;
-pub mod world;
 
-pub use state::{Scan, StateError, StateView, Write};
+pub use state::{ScanFn, StateError, StateView, Write};

@@ -1,4 +1,4 @@
-//! A workload's rows in memory: what the simulation and tests run this crate on.
+//! An in-memory store of a workload's rows, for the simulation and tests.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use crate::state::{StateError, StateView, Write};
 
-/// Values by their keys.
+/// An in-memory [`StateView`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rows(pub BTreeMap<Bytes, Bytes>);
+pub struct MemoryState(pub BTreeMap<Bytes, Bytes>);
 
-impl Rows {
-    /// Makes the changes of a batch, in order.
+impl MemoryState {
+    /// Applies a batch of writes in order.
     pub fn apply(&mut self, writes: impl IntoIterator<Item = Write>) {
         for Write { key, value } in writes {
             match value {
@@ -23,7 +23,7 @@ impl Rows {
     }
 }
 
-impl StateView for Rows {
+impl StateView for MemoryState {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         Ok(self.0.get(key).cloned())
     }

@@ -1,24 +1,23 @@
-//! Messages: calls that other keys carry out, as rows of the state of whoever sends them, and then of whoever gets
-//! them.
+//! Messages: one-way calls to other keys, stored first in the sender's state and then in the receiver's.
 //!
 //! ```text
-//! 0x09, the receiving key, 0x00, a number (8 bytes)                     a message that waits to be carried out
-//! 0x0a, and the rest as above                                           one that was given up
-//! 0x0b, length of the receiving workload's name, the name, its shard    one that was sent, until its arrival is confirmed
-//!       (4 bytes), the origin (8 bytes), the message's name (20 bytes)
-//! 0x0c, length of a sending workload's name, the name, its shard        the name of the last message that has arrived from there
-//!       (4 bytes), the origin (8 bytes)
-//! 0x0d                                                                  the next number
-//! 0x0e, and the rest as behind 0x0b                                     one whose arrival is confirmed, while a backup is made
+//! 0x09, receiving key, 0x00, number (8 bytes)           a pending message
+//! 0x0a, then as above                                   a dead letter
+//! 0x0b, name length, receiving workload, its shard      a sent message, until its delivery is confirmed
+//!       (4 bytes), origin (8), message name (20)
+//! 0x0c, name length, sending workload, its shard        the name of the channel's last received message
+//!       (4 bytes), origin (8)
+//! 0x0d                                                  the next number
+//! 0x0e, then as for 0x0b                                a confirmed message, retained during a backup
 //! ```
 //!
-//! Numbers are big-endian. While a call runs, the rows that it adds to the third kind end with its count of messages, and not
-//! with shard, origin and name: whoever writes the call's changes knows these ([`Staged`]).
+//! Numbers are big-endian. While a call runs, its `0x0b` rows end with the message's index within the call
+//! ([`StagedMessage`]). Shard, origin and name are filled in when the call's changes are written.
 //!
-//! The shard of a message that has none is [`ASIDE`](crate::outbox::ASIDE).
+//! A message that has no receiving shard uses [`UNROUTABLE`](crate::outbox::UNROUTABLE).
 //!
-//! The *origin* is 0 for a sender that was never restored, and another number after each restore of it. Epochs begin anew in
-//! another cluster, and names with them.
+//! The *origin* is 0 for a sender that was never restored, and changes with each restore. It is needed
+//! because epochs, and therefore message names, start over in another cluster.
 
 use std::ops::Range;
 
@@ -29,62 +28,59 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::messages::MessageName;
 
 use crate::key_layout::OUTBOX;
-use crate::rows::Kind;
+use crate::rows::RowKind;
 use crate::state::StateError;
 
-/// Begins the rows of messages that wait.
-pub const WAITING: u8 = Kind::MessageWaiting as u8;
-/// Begins the rows of those that were given up.
-pub const GIVEN_UP: u8 = Kind::MessageGivenUp as u8;
-/// Begins the rows that tell what has arrived.
-const MARKS: u8 = Kind::MessageMark as u8;
-/// Begins the rows of messages that have arrived and are kept for a backup.
-pub const RETAINED: u8 = Kind::MessageRetained as u8;
-/// The row with the next number.
-pub const NEXT: [u8; 1] = [Kind::MessageNumber as u8];
+/// The first byte of pending messages.
+pub const PENDING: u8 = RowKind::MessagePending as u8;
+/// The first byte of dead letters.
+pub const DEAD_LETTER: u8 = RowKind::MessageDeadLetter as u8;
+/// The first byte of delivery marks.
+const MARKS: u8 = RowKind::MessageMark as u8;
+/// The first byte of delivered messages that are retained for a backup.
+pub const RETAINED: u8 = RowKind::MessageRetained as u8;
+/// The key of the row that stores the next message number.
+pub const NEXT: [u8; 1] = [RowKind::MessageNumber as u8];
 
-/// Stands for the workload where a message tells of the end of a socket; the key is the socket. No workload's name begins so.
+/// The sending workload of a socket-closed message, whose sending key is the socket ID. No workload name can
+/// start with a dot.
 pub const SOCKET_SENDER: &str = ".socket";
 
-/// The form in which messages are written.
+/// The version of the message encoding.
 const VERSION: u8 = 1;
-/// Bytes of a shard's number, and of an origin.
-const LANE_BYTES: usize = 12;
+/// The encoded size of a shard ID and an origin.
+const SHARD_AND_ORIGIN_BYTES: usize = 12;
 
-/// A message on its way.
+/// A message in its sender's outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sent {
-    /// The key that has sent it.
+pub struct SentMessage {
+    /// The sending key.
     pub from: String,
-    /// The key that it is for.
+    /// The receiving key.
     pub to: String,
-    /// Which operation it calls.
     pub method: String,
-    /// What the call brings.
     pub body: Bytes,
-    /// Up to which entry of the control log its sender knew whom it is for.
+    /// The control log index as of which the sender resolved the receiver.
     pub known: u64,
 }
 
-/// A message that has arrived.
+/// A message in its receiver's inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Arrived {
-    /// The workload and the key that have sent it; none where a client has.
+pub struct InboxMessage {
+    /// The sending workload and key, or `None` if a client sent it.
     pub from: Option<(String, String)>,
-    /// Which operation it calls.
     pub method: String,
-    /// What a client has sent with it.
+    /// The headers, if a client sent it.
     pub headers: Vec<(String, String)>,
-    /// What the call brings.
     pub body: Bytes,
-    /// By this its client asks what has become of it.
+    /// The ID with which the sending client can query the message's status.
     pub ticket: Option<u64>,
-    /// Why its last try has failed, if it has.
+    /// The error of the last attempt, if it failed.
     pub trouble: Option<String>,
 }
 
-impl Arrived {
-    /// Who calls, as its guest is told; none where a client has sent it.
+impl InboxMessage {
+    /// Returns the caller identity that the guest sees, or `None` if a client sent the message.
     pub fn sender(&self) -> Option<String> {
         let (workload, key) = self.from.as_ref()?;
         if workload == SOCKET_SENDER {
@@ -94,83 +90,78 @@ impl Arrived {
     }
 }
 
-/// Which restore the sender of a message has had last.
+/// The most recent restore of a sending workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct History {
-    /// The origin of the messages that are sent since.
+pub struct RestoreHistory {
+    /// The origin of messages sent since the restore.
     pub origin: u64,
-    /// Its entry in the control log.
+    /// The restore's index in the control log.
     pub restored: Option<u64>,
 }
 
-impl History {
-    /// Whether a state that was last deleted by the entry `erased` was so after a message of this origin was sent to it,
-    /// whose sender knew the control log up to `known`. That index counts in this log only since the last restore; older
-    /// messages came with that.
+impl RestoreHistory {
+    /// Whether the receiver's state, last deleted at control log index `erased`, was deleted after a message
+    /// was sent. `origin` and `known` are the message's. `known` refers to this control log only for messages
+    /// sent since the last restore. Older messages count as sent at that restore.
     pub fn is_deleted_since(self, erased: u64, origin: u64, known: u64) -> bool {
         erased > self.restored.filter(|_| origin != self.origin).unwrap_or(known)
     }
 }
 
-/// From or to where messages go: those of one channel arrive in order.
+/// The remote end of a channel. Messages on one channel arrive in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Channel<'a> {
     /// The workload at the other end.
     pub workload: &'a str,
-    /// Its shard.
+    /// The shard at the other end.
     pub shard: ShardId,
-    /// Since which restore.
+    /// Identifies the sender's last restore.
     pub origin: u64,
 }
 
-/// A row of a message that the call under way sends.
+/// The row key of a message sent by the current call, before the message is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Staged<'a> {
-    /// The workload that it is for.
+pub struct StagedMessage<'a> {
+    /// The receiving workload.
     pub workload: &'a str,
-    /// Its number within the call.
+    /// The message's index within the call.
     pub number: u32,
 }
 
-/// A message as its row has it.
-///
-/// # Errors
-/// Never for a message: the encoding has no bounds of its own.
+/// Encodes a message as a row value. Never fails for the message types.
 pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, StateError> {
     let bytes = postcard::to_extend(message, vec![VERSION]);
     bytes.map_err(|error| StateError::new(format!("cannot encode a message: {error}")))
 }
 
-/// Reads the row of a message.
-///
-/// # Errors
-/// It is none, or was written by a newer build.
+/// Decodes a message. Fails if the row is corrupt or was written by a newer build.
 pub fn decode<'a, T: Deserialize<'a>>(row: &'a [u8]) -> Result<T, StateError> {
     let bytes = row.strip_prefix(&[VERSION]);
     let bytes = bytes.ok_or_else(|| StateError::new("a message was written by a newer build"))?;
     postcard::from_bytes(bytes).map_err(|error| StateError::new(format!("cannot decode a message: {error}")))
 }
 
-/// The row of a message for a key; `kind` is [`WAITING`] or [`GIVEN_UP`].
+/// Returns the row key of a received message. `kind` is [`PENDING`] or [`DEAD_LETTER`].
 pub fn row(kind: u8, key: &str, number: u64) -> Bytes {
-    [&before(kind, key)[..], &number.to_be_bytes()].concat().into()
+    [&inbox_prefix(kind, key)[..], &number.to_be_bytes()].concat().into()
 }
 
-/// What stands before the numbers of all messages for a key.
-pub fn before(kind: u8, key: &str) -> Bytes {
+/// Returns the common prefix of the rows of one key's messages.
+pub fn inbox_prefix(kind: u8, key: &str) -> Bytes {
     [&[kind], key.as_bytes(), &[0]].concat().into()
 }
 
-/// For which key a message is, and its number.
-pub fn of_row(row: &[u8]) -> Option<(&str, u64)> {
+/// Parses a row key into the receiving key and the message number.
+pub fn parse_inbox_row(row: &[u8]) -> Option<(&str, u64)> {
     let (rest, number) = row.split_last_chunk()?;
     let key = rest.get(1..)?.strip_suffix(&[0])?;
     Some((std::str::from_utf8(key).ok()?, u64::from_be_bytes(*number)))
 }
 
 impl<'a> Channel<'a> {
-    fn after(self, first: u8) -> BytesMut {
-        let mut row = BytesMut::with_capacity(2 + self.workload.len() + LANE_BYTES + MessageName::BYTES);
+    fn prefix(self, first: u8) -> BytesMut {
+        let mut row =
+            BytesMut::with_capacity(2 + self.workload.len() + SHARD_AND_ORIGIN_BYTES + MessageName::BYTES);
         row.put_u8(first);
         // Names have at most 255 bytes.
         row.put_u8(self.workload.len() as u8);
@@ -180,31 +171,31 @@ impl<'a> Channel<'a> {
         row
     }
 
-    /// The row that tells what has arrived from there.
+    /// Returns the row key of the delivery mark for messages from this end.
     pub fn mark(self) -> Bytes {
-        self.after(MARKS).freeze()
+        self.prefix(MARKS).freeze()
     }
 
-    /// The rows of all messages that go there; `kind` is [`OUTBOX`] or [`RETAINED`].
+    /// Returns the range of all messages to this end. `kind` is [`OUTBOX`] or [`RETAINED`].
     pub fn rows(self, kind: u8) -> Range<Bytes> {
-        beginning_with(self.after(kind).freeze())
+        prefix_range(self.prefix(kind).freeze())
     }
 
-    /// The same whatever their origins are.
+    /// Like [`Channel::rows`], but for all origins.
     pub fn rows_of_all_origins(self, kind: u8) -> Range<Bytes> {
-        let before = self.after(kind).freeze();
-        beginning_with(before.slice(..before.len() - size_of::<u64>()))
+        let prefix = self.prefix(kind).freeze();
+        prefix_range(prefix.slice(..prefix.len() - size_of::<u64>()))
     }
 
-    /// The row of a message that goes there.
+    /// Returns the outbox row key of a message to this end.
     pub fn row(self, name: MessageName) -> Bytes {
-        let mut row = self.after(OUTBOX);
+        let mut row = self.prefix(OUTBOX);
         row.put_slice(&name.to_bytes());
         row.freeze()
     }
 
-    /// Where a message goes that was sent, and its name; the row is of any kind.
-    pub fn of_row(row: &'a [u8]) -> Option<(Channel<'a>, MessageName)> {
+    /// Parses a row key into a channel and a message name. The first byte is ignored.
+    pub fn from_row(row: &'a [u8]) -> Option<(Channel<'a>, MessageName)> {
         let (rest, name) = row.split_last_chunk::<{ MessageName::BYTES }>()?;
         let (workload, rest) = split(rest)?;
         let (shard, origin) = rest.split_first_chunk()?;
@@ -217,22 +208,22 @@ impl<'a> Channel<'a> {
     }
 }
 
-impl<'a> Staged<'a> {
-    /// The message of a row that a call has written; none for any other row.
-    pub fn of_row(row: &'a [u8]) -> Option<Staged<'a>> {
+impl<'a> StagedMessage<'a> {
+    /// Parses the row key of a staged message. Returns `None` for any other row.
+    pub fn from_row(row: &'a [u8]) -> Option<StagedMessage<'a>> {
         let (workload, number) = split(row).filter(|_| row.first() == Some(&OUTBOX))?;
-        Some(Staged { workload, number: u32::from_be_bytes(number.try_into().ok()?) })
+        Some(StagedMessage { workload, number: u32::from_be_bytes(number.try_into().ok()?) })
     }
 }
 
-/// The workload that has sent the messages of which a row says that they have arrived, and their origin; none for other rows.
+/// Returns the sending workload and origin of a delivery mark, or `None` for any other row.
 pub fn sender_of_mark(row: &[u8]) -> Option<(&str, u64)> {
-    let (workload, lane) = split(row).filter(|_| row.first() == Some(&MARKS))?;
-    Some((workload, u64::from_be_bytes(*lane.last_chunk()?)))
+    let (workload, shard_and_origin) = split(row).filter(|_| row.first() == Some(&MARKS))?;
+    Some((workload, u64::from_be_bytes(*shard_and_origin.last_chunk()?)))
 }
 
-/// The keys that begin like this.
-fn beginning_with(start: Bytes) -> Range<Bytes> {
+/// Returns the range of all keys with this prefix.
+fn prefix_range(start: Bytes) -> Range<Bytes> {
     // The first byte is never 0xff, so there is always a byte to increment.
     let last = start.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
     let mut end = BytesMut::from(&start[..=last]);
@@ -240,7 +231,7 @@ fn beginning_with(start: Bytes) -> Range<Bytes> {
     start..end.freeze()
 }
 
-/// Of a row of a message that was sent, for which workload it is, and the rest.
+/// Splits a channel's row key into the workload name and the remaining bytes.
 fn split(row: &[u8]) -> Option<(&str, &[u8])> {
     let (length, rest) = row.get(1..)?.split_first()?;
     let (workload, rest) = rest.split_at_checked(usize::from(*length))?;
@@ -253,7 +244,7 @@ mod tests {
     use shardloom_sharding::protocol::rules::AllRules;
 
     use super::*;
-    use crate::key_layout::Space;
+    use crate::key_layout::KeySpace;
 
     const CHANNEL: Channel<'_> = Channel { workload: "w", shard: ShardId(3), origin: 4 };
 
@@ -262,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_what_is_on_disks() {
+    fn row_format_is_stable() {
         let channel = b"\x01w\0\0\0\x03\0\0\0\0\0\0\0\x04";
         let name_bytes = b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x06\0\0\0\x07";
         assert_eq!(CHANNEL.row(name()), [&[11][..], channel, name_bytes].concat());
@@ -270,14 +261,19 @@ mod tests {
             (CHANNEL.rows(OUTBOX).start, CHANNEL.mark()),
             ([&[11][..], channel].concat().into(), [&[12][..], channel].concat().into())
         );
-        assert_eq!(Channel::of_row(&CHANNEL.row(name())), Some((CHANNEL, name())));
-        assert_eq!(row(WAITING, "ada", 258), b"\x09ada\0\0\0\0\0\0\0\x01\x02"[..]);
-        assert_eq!(of_row(&row(GIVEN_UP, "", 258)), Some(("", 258)));
-        let sent =
-            Sent { from: "a".into(), to: "b".into(), method: "m".into(), body: "x".into(), known: 300 };
+        assert_eq!(Channel::from_row(&CHANNEL.row(name())), Some((CHANNEL, name())));
+        assert_eq!(row(PENDING, "ada", 258), b"\x09ada\0\0\0\0\0\0\0\x01\x02"[..]);
+        assert_eq!(parse_inbox_row(&row(DEAD_LETTER, "", 258)), Some(("", 258)));
+        let sent = SentMessage {
+            from: "a".into(),
+            to: "b".into(),
+            method: "m".into(),
+            body: "x".into(),
+            known: 300,
+        };
         let bytes = encode(&sent).unwrap();
         assert_eq!((&bytes[..], decode(&bytes)), (&b"\x01\x01a\x01b\x01m\x01x\xac\x02"[..], Ok(sent)));
-        let arrived = Arrived {
+        let arrived = InboxMessage {
             from: Some(("w".into(), "a".into())),
             method: "m".into(),
             headers: vec![("h".into(), "1".into())],
@@ -288,11 +284,11 @@ mod tests {
         let bytes = encode(&arrived).unwrap();
         let golden = b"\x01\x01\x01w\x01a\x01m\x01\x01h\x011\x01x\x01\x09\x00";
         assert_eq!((&bytes[..], decode(&bytes)), (&golden[..], Ok(arrived)));
-        assert!(decode::<Sent>(b"\x02").is_err());
+        assert!(decode::<SentMessage>(b"\x02").is_err());
     }
 
     #[test]
-    fn the_rows_of_a_channel_are_its_own_alone() {
+    fn channel_ranges_are_disjoint() {
         let other = Channel { origin: u64::MAX, ..CHANNEL };
         let next = Channel { shard: ShardId(4), ..CHANNEL };
         let of = |channel: Channel<'_>| {
@@ -303,10 +299,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_call_sends_is_told_from_what_was_sent() {
-        let staged = Space::outbox("w").key(&258u32.to_be_bytes());
-        assert_eq!(Staged::of_row(&staged), Some(Staged { workload: "w", number: 258 }));
-        assert_eq!((Staged::of_row(&CHANNEL.row(name())), Channel::of_row(&staged)), (None, None));
-        assert_eq!([Staged::of_row(b"\0k"), Staged::of_row(b"\x0b\x05w")], [None; 2]);
+    fn staged_and_named_rows_differ() {
+        let staged = KeySpace::outbox("w").key(&258u32.to_be_bytes());
+        assert_eq!(StagedMessage::from_row(&staged), Some(StagedMessage { workload: "w", number: 258 }));
+        assert_eq!((StagedMessage::from_row(&CHANNEL.row(name())), Channel::from_row(&staged)), (None, None));
+        assert_eq!([StagedMessage::from_row(b"\0k"), StagedMessage::from_row(b"\x0b\x05w")], [None; 2]);
     }
 }

@@ -1,10 +1,10 @@
-//! The state of an object: of a key whose workload keeps a state for each.
+//! Per-key state, for workloads in object scope.
 //!
 //! ```text
 //! rows of a workload on a shard:   0x10 | the object's key | 0x00 | the key as the guest's interface lays it out
 //! ```
 //!
-//! An object's key has no zero byte, so the rows of one object lie together, and those of the next begin at
+//! An object's key contains no zero byte, so its rows are contiguous, and the next object's rows start at
 //! `0x10 | key | 0x01`.
 
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, Bytes, BytesMut};
 use shardloom_protocol::workload::StateScope;
 
-use crate::expiry::{of_value, value_of};
+use crate::expiry::{parse_ttl_row, ttl_row};
 use crate::key_layout::{OUTBOX, TIMERS};
-use crate::rows::{ERASED, EVENTS, Kind};
-use crate::state::{Scan, StateError, StateView, Write};
+use crate::rows::{ERASED, EVENTS, RowKind};
+use crate::state::{ScanFn, StateError, StateView, Write};
 
-/// Bytes of an object's key: with the guest's own key, the bucket's name and what is between them, a key of the state has 2 KiB
-/// at most.
+/// Maximum size of an object's key. Together with the guest's key, the bucket name and separators, a state
+/// key is at most 2 KiB.
 pub const KEY_BYTES_MAX: usize = 512;
-/// Begins the rows of all objects.
-const OBJECTS: u8 = Kind::ObjectValue as u8;
+/// The first byte of all object rows.
+const OBJECTS: u8 = RowKind::ObjectValue as u8;
 
-/// What stands before each key of an object's state.
+/// Returns the common prefix of an object's rows.
 pub fn prefix(object: &str) -> Bytes {
     let mut prefix = BytesMut::with_capacity(object.len() + 2);
     prefix.put_u8(OBJECTS);
@@ -33,61 +33,61 @@ pub fn prefix(object: &str) -> Bytes {
     prefix.freeze()
 }
 
-/// The object of a row, if it is one's.
+/// Returns the object that a row belongs to, if any.
 pub fn object_of(row: &[u8]) -> Option<&str> {
     let rest = row.strip_prefix(&[OBJECTS])?;
     let end = rest.iter().position(|byte| *byte == 0)?;
     std::str::from_utf8(&rest[..end]).ok()
 }
 
-/// Where the rows of objects begin whose keys are not below this one.
-pub fn from(object: &str) -> Bytes {
+/// Returns the lower bound of the rows of objects whose key is at least `object`.
+pub fn start_at(object: &str) -> Bytes {
     [&[OBJECTS], object.as_bytes()].concat().into()
 }
 
-/// Where the rows begin of the objects after this one.
-pub fn after(object: &str) -> Bytes {
+/// Returns the lower bound of the rows of objects whose key is greater than `object`.
+pub fn start_after(object: &str) -> Bytes {
     [&[OBJECTS], object.as_bytes(), &[1]].concat().into()
 }
 
-/// A call's writes by the keys that they have in the workload's state.
-pub fn placed(scope: StateScope, object: &str, writes: Vec<Write>) -> Vec<Write> {
+/// Converts a call's writes to their keys in the workload's state.
+pub fn scope_writes(scope: StateScope, object: &str, writes: Vec<Write>) -> Vec<Write> {
     if scope == StateScope::Shard {
         return writes;
     }
     let prefix = prefix(object);
-    let place = |Write { key, value }| Write { key: row_of(&prefix, &key).into(), value };
-    writes.into_iter().map(place).collect()
+    let add_prefix = |Write { key, value }| Write { key: scoped_key(&prefix, &key).into(), value };
+    writes.into_iter().map(add_prefix).collect()
 }
 
-/// The key that a row of an object has in the workload's state. Those of its timers and its erasure have the object's key
-/// already, messages are of all objects, and events get theirs later. One that says when a value expires has the value's key behind its own bytes.
-fn row_of(prefix: &[u8], key: &[u8]) -> Vec<u8> {
-    match (key.first(), value_of(key)) {
-        (_, Some(key)) => of_value(&[prefix, key].concat()).into(),
+/// Converts an object's row key to its key in the workload's state. Timer and erasure rows already contain
+/// the object's key, outbox rows are shared by all objects, and event rows get the key later. In a TTL row,
+/// the prefix goes on the embedded value key.
+fn scoped_key(prefix: &[u8], key: &[u8]) -> Vec<u8> {
+    match (key.first(), parse_ttl_row(key)) {
+        (_, Some(key)) => ttl_row(&[prefix, key].concat()).into(),
         (Some(&(TIMERS | OUTBOX)), _) => key.to_vec(),
         _ if key.starts_with(&ERASED) || key == EVENTS => key.to_vec(),
         _ => [prefix, key].concat(),
     }
 }
 
-/// The part of a workload's state that one object sees.
+/// One object's view of a workload's state.
 pub struct ObjectState {
     workload: Arc<dyn StateView>,
     prefix: Bytes,
-    /// Bytes that all calls under way have reserved, and those of this one.
+    /// Quota bytes reserved by all running calls. `reserved` is this call's share.
     reserved_by_all: Arc<AtomicU64>,
     reserved: AtomicU64,
 }
 
 impl ObjectState {
-    /// The part of the object of this key.
     pub fn new(workload: Arc<dyn StateView>, object: &str) -> ObjectState {
-        ObjectState::beside(workload, object, Arc::default())
+        ObjectState::with_reservations(workload, object, Arc::default())
     }
 
-    /// The same for a call that shares the quota with others, and this count of what they have reserved.
-    pub fn beside(
+    /// Creates a view for a call that shares the quota, and the reservation counter, with concurrent calls.
+    pub fn with_reservations(
         workload: Arc<dyn StateView>,
         object: &str,
         reserved_by_all: Arc<AtomicU64>,
@@ -95,11 +95,11 @@ impl ObjectState {
         ObjectState { workload, prefix: prefix(object), reserved_by_all, reserved: AtomicU64::new(0) }
     }
 
-    fn placed(&self, key: &[u8]) -> Vec<u8> {
-        row_of(&self.prefix, key)
+    fn state_key(&self, key: &[u8]) -> Vec<u8> {
+        scoped_key(&self.prefix, key)
     }
 
-    /// The first key that is no more of the object.
+    /// Returns the exclusive upper bound of the object's rows.
     fn end(&self) -> Vec<u8> {
         let mut end = self.prefix.to_vec();
         if let Some(last) = end.last_mut() {
@@ -108,27 +108,33 @@ impl ObjectState {
         end
     }
 
-    /// Rows of the object by `scan`.
+    /// Scans the object's rows with `scan`.
     fn scan_by(
         &self,
-        scan: Scan,
+        scan: ScanFn,
         (start, end): (&[u8], Option<&[u8]>),
         (rows, bytes): (usize, usize),
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         if start.first() == Some(&TIMERS) {
             return scan(&*self.workload, start, end, rows, bytes);
         }
-        let end = end.map_or_else(|| self.end(), |end| self.placed(end));
-        // What stands before the keys is not the guest's bytes.
-        let more = self.prefix.len().saturating_mul(rows);
-        let found = scan(&*self.workload, &self.placed(start), Some(&end), rows, bytes.saturating_add(more))?;
+        let end = end.map_or_else(|| self.end(), |end| self.state_key(end));
+        // The prefix does not count towards the guest's byte limit.
+        let prefix_bytes = self.prefix.len().saturating_mul(rows);
+        let found = scan(
+            &*self.workload,
+            &self.state_key(start),
+            Some(&end),
+            rows,
+            bytes.saturating_add(prefix_bytes),
+        )?;
         let own = found.into_iter().map(|(key, value)| (key.slice(self.prefix.len()..), value));
         let (mut sum, mut is_full) = (0, false);
         let page = own.take_while(|(key, value)| {
-            let goes_on = !is_full;
+            let include = !is_full;
             sum += key.len() + value.len();
             is_full = sum >= bytes;
-            goes_on
+            include
         });
         Ok(page.collect())
     }
@@ -136,7 +142,7 @@ impl ObjectState {
 
 impl StateView for ObjectState {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        self.workload.get(&self.placed(key))
+        self.workload.get(&self.state_key(key))
     }
 
     fn scan(
@@ -184,9 +190,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::memory::Rows;
+    use crate::memory::MemoryState;
 
-    fn rows() -> Arc<Rows> {
+    fn rows() -> Arc<MemoryState> {
         let mut rows = BTreeMap::new();
         for object in ["", "a", "ab", "b", "é"] {
             for key in [&b"\0x"[..], b"\0y", b"\x01\x01bz"] {
@@ -196,11 +202,11 @@ mod tests {
         }
         rows.insert(b"\0x".to_vec(), Bytes::from_static(b"of the shard"));
         rows.insert(b"\x02record".to_vec(), Bytes::from_static(b"of the server"));
-        Arc::new(Rows(rows.into_iter().map(|(key, value)| (key.into(), value)).collect()))
+        Arc::new(MemoryState(rows.into_iter().map(|(key, value)| (key.into(), value)).collect()))
     }
 
     #[test]
-    fn an_object_sees_its_own_rows_alone() {
+    fn object_sees_only_own_rows() {
         for object in ["", "a", "ab", "b", "é"] {
             let state = ObjectState::new(rows(), object);
             assert_eq!(state.get(b"\0x").unwrap().unwrap(), format!("{object}:2"));
@@ -214,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_ends_with_the_row_that_fills_it_and_no_earlier() {
+    fn page_ends_at_byte_limit() {
         let state = ObjectState::new(rows(), "ab");
         // Each row has 6 bytes, and the last one 9.
         for (bytes, rows) in [(1, 1), (6, 1), (7, 2), (12, 2), (13, 3), (100, 3)] {
@@ -224,12 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_found_one_after_the_other_with_one_look_each() {
+    fn lists_objects_with_one_scan_each() {
         let rows = rows();
-        let (mut found, mut start) = (Vec::new(), from(""));
+        let (mut found, mut start) = (Vec::new(), start_at(""));
         while let Some((row, _)) = rows.scan(&start, None, 1, 0).unwrap().into_iter().next() {
             let object = object_of(&row).unwrap().to_owned();
-            start = after(&object);
+            start = start_after(&object);
             found.push(object);
         }
         assert_eq!(found, ["", "a", "ab", "b", "é"]);

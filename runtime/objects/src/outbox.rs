@@ -1,14 +1,17 @@
-//! Messages at their sender: they get their names, leave in parcels, and are removed when their arrival is confirmed.
+//! The sending side of messages. They are named, sent in batches, and removed once their delivery is
+//! confirmed.
 //!
-//! One delivery on a [channel](crate::channels) goes so:
-//! 1. [`Parcel::oldest`] reads it. Messages for a state that was deleted since end here ([`Parcel::void`]).
-//! 2. It waits for the commit of what it has read ([`leaves_after`]).
-//! 3. Messages that belong elsewhere move to that channel ([`Parcel::readdressed`]). A shard function changes only
-//!    where its workload keeps nothing, so none of them has arrived.
-//! 4. Else it is sent ([`Parcel::delivery`]), and removed once the receiver has answered ([`Parcel::confirmed`]).
+//! One delivery on a [channel](crate::channels) has these steps:
+//! 1. [`DeliveryBatch::oldest`] reads a batch. Messages whose receiver's state has since been deleted are
+//!    dropped ([`DeliveryBatch::drop_obsolete`]).
+//! 2. The sender waits until the rows that it read are committed ([`send_gate`]).
+//! 3. Messages that belong to another shard move to that channel ([`DeliveryBatch::reroute`]). A shard
+//!    function can change only while its workload has no state, so none of them has arrived.
+//! 4. Otherwise the batch is sent ([`DeliveryBatch::delivery`]), and removed once the receiver replies
+//!    ([`DeliveryBatch::confirm`]).
 //!
-//! A message whose key gets no shard, or whose row cannot be read, moves to the channel [`ASIDE`], where it holds up
-//! no other. Whoever writes names has leave to change the rows that objects share.
+//! A message whose key has no shard, or whose row is unreadable, moves to the [`UNROUTABLE`] channel, where
+//! it blocks no others. The caller must hold the lock on shared rows when it writes message names.
 
 use bytes::Bytes;
 use shardloom_protocol::messages::Delivery;
@@ -16,92 +19,93 @@ use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
-use crate::channels::{Held, Progress, Way};
+use crate::channels::{BlockReason, ChannelId, DeliveryProgress};
 use crate::key_layout::OUTBOX;
-use crate::messages::{Channel, RETAINED, Sent, Staged, decode, encode};
-use crate::rows::after;
+use crate::messages::{Channel, RETAINED, SentMessage, StagedMessage, decode, encode};
+use crate::rows::next_key;
 use crate::state::{StateError, StateView, Write};
-use crate::turns::Place;
+use crate::timer_scheduler::WorkloadShard;
 
-/// Stands for the shard of messages that have none.
-pub const ASIDE: ShardId = ShardId(u32::MAX);
-/// Messages, and about as many bytes, that go together.
-pub const TOGETHER: (usize, usize) = (256, 48 << 10);
-/// Rows that were kept for a backup and are removed at once.
+/// The placeholder shard of messages that have no receiving shard.
+pub const UNROUTABLE: ShardId = ShardId(u32::MAX);
+/// Maximum messages, and approximate bytes, per delivery.
+pub const DELIVERY_MAX: (usize, usize) = (256, 48 << 10);
+/// Maximum number of retained messages to remove at once after a backup.
 const RELEASED_MAX: usize = 1_000;
 
-/// What the messages of the next batch are named by (rule 33).
+/// The inputs for naming the messages of the next write batch (rule 33).
 #[derive(Clone, Copy, Debug)]
-pub struct Naming {
-    /// The epoch under which it is written.
+pub struct MessageNamer {
+    /// The epoch in which the batch is written.
     pub epoch: Epoch,
-    /// Where the log ends before it.
+    /// The end of the log before the batch.
     pub last: Position,
-    /// Since which restore.
+    /// Identifies the sender's last restore.
     pub origin: u64,
 }
 
-impl Naming {
-    /// A call's writes, with each message under its name. `shards` are those that they go to, in the order of the writes.
-    pub fn named(self, rules: impl Rules, writes: Vec<Write>, shards: Vec<ShardId>) -> Vec<Write> {
+impl MessageNamer {
+    /// Replaces the staged messages in a call's writes with named ones. `shards` are their receiving shards,
+    /// in the order of the writes.
+    pub fn assign_names(self, rules: impl Rules, writes: Vec<Write>, shards: Vec<ShardId>) -> Vec<Write> {
         let mut shards = shards.into_iter();
         let name = |write: Write| {
-            let Some((staged, _)) = staged(&write) else { return write };
+            let Some((staged, _)) = staged_message(&write) else { return write };
             let Some(shard) = shards.next() else { return write };
             Write { key: self.row(rules, staged, shard), value: write.value }
         };
         writes.into_iter().map(name).collect()
     }
 
-    fn row(self, rules: impl Rules, Staged { workload, number }: Staged<'_>, shard: ShardId) -> Bytes {
+    fn row(
+        self,
+        rules: impl Rules,
+        StagedMessage { workload, number }: StagedMessage<'_>,
+        shard: ShardId,
+    ) -> Bytes {
         let name = MessageName::new(rules, self.epoch, self.last, number);
         Channel { workload, shard, origin: self.origin }.row(name)
     }
 }
 
-/// The message that a write of a call sends, and its row.
-pub fn staged(write: &Write) -> Option<(Staged<'_>, &Bytes)> {
-    Staged::of_row(&write.key).zip(write.value.as_ref())
+/// Returns the staged message in a write, if any, and its encoded value.
+pub fn staged_message(write: &Write) -> Option<(StagedMessage<'_>, &Bytes)> {
+    StagedMessage::from_row(&write.key).zip(write.value.as_ref())
 }
 
-/// The channels of a place on which there are messages.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn ways(view: &dyn StateView, from: &Place) -> Result<Vec<Way>, StateError> {
-    let mut ways = Vec::new();
+/// Lists the channels of a workload on a shard that have messages.
+pub fn list_channels(view: &dyn StateView, from: &WorkloadShard) -> Result<Vec<ChannelId>, StateError> {
+    let mut channels = Vec::new();
     for kind in [RETAINED, OUTBOX] {
         let mut start = Bytes::copy_from_slice(&[kind]);
         while let Some((row, _)) = view.scan(&start, Some(&[kind + 1]), 1, 0)?.pop() {
-            let channel = Channel::of_row(&row).map(|(channel, _)| channel);
-            start = channel.map_or_else(|| after(&row), |channel| channel.rows_of_all_origins(kind).end);
-            ways.extend(channel.map(|channel| way_of(from, channel)));
+            let channel = Channel::from_row(&row).map(|(channel, _)| channel);
+            start = channel.map_or_else(|| next_key(&row), |channel| channel.rows_of_all_origins(kind).end);
+            channels.extend(channel.map(|channel| channel_id(from, channel)));
         }
     }
-    Ok(ways)
+    Ok(channels)
 }
 
-/// The way of a channel that begins at this place.
-pub fn way_of(from: &Place, channel: Channel<'_>) -> Way {
-    Way { from: from.clone(), to: channel.workload.into(), shard: channel.shard }
+/// Returns the ID of the channel from `from` to the given remote end.
+pub fn channel_id(from: &WorkloadShard, channel: Channel<'_>) -> ChannelId {
+    ChannelId { from: from.clone(), to: channel.workload.into(), shard: channel.shard }
 }
 
-/// Up to where the sender's log is committed before a parcel leaves that was read when it ended at `last` (rule 34).
-pub fn leaves_after(rules: impl Rules, last: Position) -> Position {
+/// Returns the log position that the sender must commit before it sends a batch. `last` is the end of the log
+/// when the batch was read (rule 34).
+pub fn send_gate(rules: impl Rules, last: Position) -> Position {
     if rules.holds(Rule::MessageLeavesCommitted) { last } else { Position(0) }
 }
 
-/// Removes the next of the messages that have arrived and were kept for a backup; nothing where none is left. Those of
-/// another origin came with a restore, and may still have to arrive.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn released(view: &dyn StateView, origin: u64) -> Result<Vec<Write>, StateError> {
+/// Returns the next removals of delivered messages that were retained for a backup, or none if all are
+/// removed. Messages of another origin came from a restore, and may still need delivery.
+pub fn release_retained(view: &dyn StateView, origin: u64) -> Result<Vec<Write>, StateError> {
     let mut start = Bytes::from_static(&[RETAINED]);
     loop {
         let rows = view.scan_keys(&start, Some(&[RETAINED + 1]), RELEASED_MAX, usize::MAX)?;
         let Some((last, _)) = rows.last() else { return Ok(Vec::new()) };
-        start = after(last);
+        start = next_key(last);
         let own = rows.into_iter().filter(|(row, _)| origin_of(row) == Some(origin));
         let removals: Vec<Write> = own.map(|(key, _)| Write { key, value: None }).collect();
         if !removals.is_empty() {
@@ -110,149 +114,148 @@ pub fn released(view: &dyn StateView, origin: u64) -> Result<Vec<Write>, StateEr
     }
 }
 
-/// Messages of one channel and one origin that go together.
+/// Messages of one channel and one origin that are delivered together.
 #[derive(Clone, Debug)]
-pub struct Parcel {
-    way: Way,
+pub struct DeliveryBatch {
+    channel_id: ChannelId,
     origin: u64,
-    messages: Vec<Message>,
+    messages: Vec<OutboxEntry>,
 }
 
 #[derive(Clone, Debug)]
-struct Message {
+struct OutboxEntry {
     row: Bytes,
     value: Bytes,
-    sent: Result<Sent, StateError>,
+    sent: Result<SentMessage, StateError>,
 }
 
-impl Parcel {
-    /// The oldest messages of a channel, in a cluster of this origin. Those from before a restore were sent before all
-    /// others, also the ones that were kept for its backup.
-    ///
-    /// # Errors
-    /// The state cannot be read.
+impl DeliveryBatch {
+    /// Reads a channel's oldest messages. `origin` is the sender's current origin. Messages from before a
+    /// restore come first, including those that were retained for its backup.
     pub fn oldest(
         rules: impl Rules,
         view: &dyn StateView,
-        way: &Way,
+        id: &ChannelId,
         origin: u64,
-    ) -> Result<Option<Parcel>, StateError> {
-        let channel = Channel { workload: &way.to, shard: way.shard, origin };
+    ) -> Result<Option<DeliveryBatch>, StateError> {
+        let channel = Channel { workload: &id.to, shard: id.shard, origin };
         let before_restore = [RETAINED, OUTBOX].into_iter().filter(|_| origin != 0).flat_map(|kind| {
             let (all, own) = (channel.rows_of_all_origins(kind), channel.rows(kind));
             [all.start..own.start, own.end..all.end]
         });
         for range in before_restore.chain([channel.rows(OUTBOX)]) {
-            let mut rows = view.scan(&range.start, Some(&range.end), TOGETHER.0, TOGETHER.1)?;
+            let mut rows = view.scan(&range.start, Some(&range.end), DELIVERY_MAX.0, DELIVERY_MAX.1)?;
             if !rules.holds(Rule::MessagesFromOldest) {
                 rows.drain(..rows.len() / 2);
             }
-            if let Some(parcel) = Parcel::of(way, rows) {
-                return Ok(Some(parcel));
+            if let Some(batch) = DeliveryBatch::from_rows(id, rows) {
+                return Ok(Some(batch));
             }
         }
         Ok(None)
     }
 
-    /// The parcel behind this one, on the channel [`ASIDE`]: there no message waits for another.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub fn behind(&self, view: &dyn StateView) -> Result<Option<Parcel>, StateError> {
-        let channel = Channel { workload: &self.way.to, shard: self.way.shard, origin: self.origin };
+    /// Reads the batch after this one on the [`UNROUTABLE`] channel, where messages do not block each other.
+    pub fn next_batch(&self, view: &dyn StateView) -> Result<Option<DeliveryBatch>, StateError> {
+        let channel =
+            Channel { workload: &self.channel_id.to, shard: self.channel_id.shard, origin: self.origin };
         let Some(last) = self.messages.last() else { return Ok(None) };
         let end = channel.rows_of_all_origins(OUTBOX).end;
-        Ok(Parcel::of(&self.way, view.scan(&after(&last.row), Some(&end), TOGETHER.0, TOGETHER.1)?))
+        Ok(DeliveryBatch::from_rows(
+            &self.channel_id,
+            view.scan(&next_key(&last.row), Some(&end), DELIVERY_MAX.0, DELIVERY_MAX.1)?,
+        ))
     }
 
-    fn of(way: &Way, rows: Vec<(Bytes, Bytes)>) -> Option<Parcel> {
+    fn from_rows(id: &ChannelId, rows: Vec<(Bytes, Bytes)>) -> Option<DeliveryBatch> {
         let origin = origin_of(&rows.first()?.0)?;
         let rows = rows.into_iter().take_while(|(row, _)| origin_of(row) == Some(origin));
-        let messages = rows.map(|(row, value)| Message { sent: decode(&value), row, value }).collect();
-        Some(Parcel { way: way.clone(), origin, messages })
+        let messages = rows.map(|(row, value)| OutboxEntry { sent: decode(&value), row, value }).collect();
+        Some(DeliveryBatch { channel_id: id.clone(), origin, messages })
     }
 
-    /// The key that each message is for, or why it cannot be read.
+    /// Returns each message's receiving key, or its decoding error.
     pub fn keys(&self) -> impl Iterator<Item = Result<&str, &StateError>> {
         self.messages.iter().map(|message| message.sent.as_ref().map(|sent| sent.to.as_str()))
     }
 
-    /// Removes the messages whose receiver's state was deleted. That is asked by their origin, and by how far their
-    /// sender knew the control log.
-    pub fn void(&self, is_deleted_since: impl Fn(u64, u64) -> bool) -> Vec<Write> {
-        let is_void = |sent: &Sent| is_deleted_since(self.origin, sent.known);
-        let void = self.messages.iter().filter(|message| message.sent.as_ref().is_ok_and(is_void));
-        void.map(Message::removal).collect()
+    /// Returns the removals of messages whose receiver's state was deleted. `is_deleted_since` receives a
+    /// message's origin and control log index.
+    pub fn drop_obsolete(&self, is_deleted_since: impl Fn(u64, u64) -> bool) -> Vec<Write> {
+        let is_obsolete = |sent: &SentMessage| is_deleted_since(self.origin, sent.known);
+        let obsolete = self.messages.iter().filter(|message| message.sent.as_ref().is_ok_and(is_obsolete));
+        obsolete.map(OutboxEntry::removal).collect()
     }
 
-    /// Moves messages to the channels of these shards, one for each of [`Parcel::keys`]; nothing if all are on theirs.
+    /// Moves messages to the channels of `shards`, which has one entry for each of [`DeliveryBatch::keys`].
+    /// Returns no writes if all are on the right channel.
     ///
-    /// Each is sent anew, by who knows the control log up to `known`. Under the origin of an earlier history its new name
-    /// could be below the mark of its new channel.
-    ///
-    /// # Errors
-    /// As [`encode`].
-    pub fn readdressed(
+    /// A moved message counts as newly sent, at control log index `known`. Under an earlier origin, its new
+    /// name could be below the new channel's delivery mark.
+    pub fn reroute(
         &self,
         rules: impl Rules,
         shards: &[ShardId],
-        (naming, known): (Naming, u64),
+        (namer, known): (MessageNamer, u64),
     ) -> Result<Vec<Write>, StateError> {
         let mut writes = Vec::new();
         for (number, (message, shard)) in (0..).zip(self.messages.iter().zip(shards)) {
-            if *shard == self.way.shard {
+            if *shard == self.channel_id.shard {
                 continue;
             }
             let value = match &message.sent {
-                Ok(sent) => encode(&Sent { known, ..sent.clone() })?.into(),
+                Ok(sent) => encode(&SentMessage { known, ..sent.clone() })?.into(),
                 Err(_) => message.value.clone(),
             };
-            let key = naming.row(rules, Staged { workload: &self.way.to, number }, *shard);
+            let key = namer.row(rules, StagedMessage { workload: &self.channel_id.to, number }, *shard);
             writes.extend([message.removal(), Write { key, value: Some(value) }]);
         }
         Ok(writes)
     }
 
-    /// What the receiver gets.
+    /// Builds the request for the receiver.
     pub fn delivery(&self) -> Delivery {
-        let named = |message: &Message| Some((Channel::of_row(&message.row)?.1, message.value.clone()));
+        let named = |message: &OutboxEntry| Some((Channel::from_row(&message.row)?.1, message.value.clone()));
         Delivery {
-            from: self.way.from.workload.to_string(),
-            from_shard: self.way.from.shard,
+            from: self.channel_id.from.workload.to_string(),
+            from_shard: self.channel_id.from.shard,
             origin: self.origin,
-            to_shard: self.way.shard,
+            to_shard: self.channel_id.shard,
             messages: self.messages.iter().filter_map(named).collect(),
         }
     }
 
-    /// Removes the messages, which have arrived in a cluster of this origin. While a backup is made they are kept apart:
-    /// it may have copied their receiver before they arrived.
+    /// Removes the delivered messages. `origin` is the sender's current origin. During a backup they are
+    /// retained instead, because the backup may have copied the receiver before they arrived.
     ///
-    /// # Errors
-    /// They are from before a restore, and stay where they are until the backup ends: kept apart, they would count as
-    /// not delivered.
-    pub fn confirmed(&self, origin: u64, is_backup_made: bool) -> Result<(Vec<Write>, Progress), Held> {
-        let removals = self.messages.iter().map(Message::removal);
-        if !is_backup_made {
-            return Ok((removals.collect(), Progress::Made));
+    /// Fails during a backup if they are from before a restore. They stay in the outbox until the backup
+    /// ends, because as retained rows they would count as undelivered.
+    pub fn confirm(
+        &self,
+        origin: u64,
+        is_backup_running: bool,
+    ) -> Result<(Vec<Write>, DeliveryProgress), BlockReason> {
+        let removals = self.messages.iter().map(OutboxEntry::removal);
+        if !is_backup_running {
+            return Ok((removals.collect(), DeliveryProgress::Made));
         }
         if self.origin != origin {
-            return Err(Held::Backup);
+            return Err(BlockReason::Backup);
         }
-        let apart = |Message { row, value, .. }: &Message| Write {
+        let retain = |OutboxEntry { row, value, .. }: &OutboxEntry| Write {
             key: [&[RETAINED], &row[1..]].concat().into(),
             value: Some(value.clone()),
         };
-        Ok((self.messages.iter().map(apart).chain(removals).collect(), Progress::Retained))
+        Ok((self.messages.iter().map(retain).chain(removals).collect(), DeliveryProgress::Retained))
     }
 }
 
-impl Message {
+impl OutboxEntry {
     fn removal(&self) -> Write {
         Write { key: self.row.clone(), value: None }
     }
 }
 
 fn origin_of(row: &[u8]) -> Option<u64> {
-    Channel::of_row(row).map(|(channel, _)| channel.origin)
+    Channel::from_row(row).map(|(channel, _)| channel.origin)
 }

@@ -1,15 +1,15 @@
-//! Values that the database does not take in one piece, or that do not fit beside the other changes of their call: in parts,
-//! as rows of their own.
+//! Splits values into parts, each in its own row, if they are too large for one database row or do not fit in
+//! their call's batch.
 //!
 //! ```text
-//! the value's key                     nothing: the key has its place in the order
-//! 0x0f, 0x02, id, number (2 bytes)    a part
-//! 0x0f, 0x03, the value's key         the id of its parts, and the bytes of the whole value (4 bytes)
-//! 0x0f, 0x04, id                      how many parts there are that no value names (2 bytes)
+//! value key                           empty: preserves the key's position in scans
+//! 0x0f, 0x02, ID, number (2 bytes)    a part
+//! 0x0f, 0x03, value key               manifest: the ID of its parts, and the value's size (4 bytes)
+//! 0x0f, 0x04, ID                      orphan marker: the number of unreferenced parts (2 bytes)
 //! ```
 //!
-//! An id has 16 random bytes, since restored rows bring those of another cluster. Integers are big-endian. In which order the
-//! rows are written is rule 38 of the protocol.
+//! An ID is 16 random bytes, because restored rows bring IDs from another cluster. Integers are big-endian.
+//! Rule 38 of the protocol defines the order of the writes.
 
 use std::collections::BTreeMap;
 
@@ -17,79 +17,80 @@ use bytes::{BufMut, Bytes, BytesMut};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::expiry::EXPIRY;
-use crate::rows::Kind;
+use crate::rows::RowKind;
 use crate::state::{StateError, StateView, Write};
 
-/// Bytes of a part: as many as a value has that is not divided.
+/// The size of a part, which is also the maximum size of an unsplit value.
 pub const PART_BYTES: usize = 48 << 10;
-/// Bytes of keys and values that a call's own batch has at most before values of it are divided. The log takes 1 MiB; the rest
-/// is for the reply, and for rows that the server adds.
-pub const UNDIVIDED_BYTES_MAX: usize = 896 << 10;
-/// What the rows that name a value's parts take in the call's batch, beside its key once more. A value that is no
-/// larger is not divided.
-const NAMING_BYTES: usize = 64;
-/// Bytes of parts in one batch. The next one follows when it is committed: so whoever writes something small waits
-/// for this much at most.
+/// Maximum bytes of keys and values in a call's own batch before values are split. A log entry holds 1 MiB.
+/// The remainder is for the reply and for rows that the server adds.
+pub const UNSPLIT_BYTES_MAX: usize = 896 << 10;
+/// The overhead that a split value adds to the call's batch, excluding a second copy of its key. Values no
+/// larger than the overhead are not split.
+const MANIFEST_OVERHEAD_BYTES: usize = 64;
+/// Bytes of parts per batch. The next batch is written only after this one commits, so a small write waits
+/// for at most this much.
 const BATCH_BYTES: usize = 2 * PART_BYTES;
 
-/// Values whose parts are removed when an epoch begins, at most: more than the calls write that are under way at once.
-const NAMELESS_MAX: usize = 10_000;
+/// Maximum number of orphaned values to remove at the start of an epoch. This is more than all concurrent
+/// calls can write.
+const ORPHANS_MAX: usize = 10_000;
 
 const PART: u8 = 2;
-const NAMED: u8 = 3;
-const NAMELESS: u8 = 4;
+const MANIFEST: u8 = 3;
+const ORPHAN: u8 = 4;
 const ID_BYTES: usize = 16;
 
-/// What the parts of one value have in common.
-pub type Id = [u8; ID_BYTES];
+/// The ID shared by all parts of one value.
+pub type PartsId = [u8; ID_BYTES];
 
 /// The parts of one value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parts {
-    id: Id,
+    id: PartsId,
     count: u16,
 }
 
-/// What a call writes, so that each batch has its bounds.
+/// A call's writes, split so that each batch is within its limits.
 #[derive(Debug, Default)]
-pub struct Divided {
-    /// Values, and the parts that they become. They are logged before anything else.
+pub struct SplitWrites {
+    /// The split values and their parts, which are logged first.
     pub values: Vec<(Parts, Bytes)>,
     /// The call's own batch.
     pub writes: Vec<Write>,
-    /// Parts that no value names after that batch.
+    /// Parts that are unreferenced after the call's batch.
     pub replaced: Vec<Parts>,
 }
 
-/// A batch of a call that writes values in parts.
+/// One log batch of a call that writes split values.
 #[derive(Debug)]
-pub enum Batch {
-    /// Parts. The next batch follows when this one is committed.
+pub enum SplitBatch {
+    /// A batch of parts. It must commit before the next batch is written.
     Parts(Vec<Write>),
-    /// The call's own.
+    /// The call's own batch.
     Call(Vec<Write>),
 }
 
-impl Divided {
-    /// Its batches in the order in which they are logged (rule 38). What it has replaced is removed after them.
-    pub fn batches(&self, rules: impl Rules) -> Vec<Batch> {
+impl SplitWrites {
+    /// Returns the batches in log order (rule 38). The replaced parts are removed afterwards.
+    pub fn batches(&self, rules: impl Rules) -> Vec<SplitBatch> {
         let rows = self.values.iter().flat_map(|(parts, value)| parts.rows(value));
-        let is_kept =
-            |row: &Write| rules.holds(Rule::PartsAreFound) || !row.key.starts_with(&[EXPIRY, NAMELESS]);
-        let mut rows = rows.filter(is_kept);
-        let mut batches: Vec<Batch> =
-            std::iter::from_fn(|| next_batch(&mut rows)).map(Batch::Parts).collect();
+        let is_included =
+            |row: &Write| rules.holds(Rule::PartsAreFound) || !row.key.starts_with(&[EXPIRY, ORPHAN]);
+        let mut rows = rows.filter(is_included);
+        let mut batches: Vec<SplitBatch> =
+            std::iter::from_fn(|| next_batch(&mut rows)).map(SplitBatch::Parts).collect();
         let at = if rules.holds(Rule::PartsBeforeValue) { batches.len() } else { 0 };
-        batches.insert(at, Batch::Call(self.writes.clone()));
+        batches.insert(at, SplitBatch::Call(self.writes.clone()));
         batches
     }
 }
 
 /// Reads a row of the workload's state on the shard.
-pub type Read<'a> = dyn Fn(&[u8]) -> Result<Option<Bytes>, StateError> + 'a;
+pub type ReadRow<'a> = dyn Fn(&[u8]) -> Result<Option<Bytes>, StateError> + 'a;
 
 impl Parts {
-    fn new(id: Id, bytes: usize) -> Parts {
+    fn new(id: PartsId, bytes: usize) -> Parts {
         // 2^16 parts are 3 GiB.
         Parts { id, count: bytes.div_ceil(PART_BYTES) as u16 }
     }
@@ -98,98 +99,92 @@ impl Parts {
         [&[EXPIRY, PART], &self.id[..], &number.to_be_bytes()].concat().into()
     }
 
-    /// The row that says that no value names them.
-    fn nameless(&self) -> Bytes {
-        [&[EXPIRY, NAMELESS], &self.id[..]].concat().into()
+    /// Returns the key of the orphan marker.
+    fn orphan_key(&self) -> Bytes {
+        [&[EXPIRY, ORPHAN], &self.id[..]].concat().into()
     }
 
-    /// What such a row says.
-    fn of_nameless(key: &[u8], value: &[u8]) -> Option<Parts> {
-        let id = key.strip_prefix(&[EXPIRY, NAMELESS])?.try_into().ok()?;
+    /// Parses an orphan marker.
+    fn from_orphan_row(key: &[u8], value: &[u8]) -> Option<Parts> {
+        let id = key.strip_prefix(&[EXPIRY, ORPHAN])?.try_into().ok()?;
         Some(Parts { id, count: u16::from_be_bytes(value.try_into().ok()?) })
     }
 
-    /// The rows of a value's parts, after the one that says that no value names them yet.
+    /// Returns the writes of the orphan marker, followed by the value's parts.
     fn rows(&self, value: &Bytes) -> Vec<Write> {
         let part = |number: u16| {
             let start = usize::from(number) * PART_BYTES;
             let part = value.slice(start..value.len().min(start + PART_BYTES));
             Write { key: self.part(number), value: Some(part) }
         };
-        std::iter::once(self.without_name()).chain((0..self.count).map(part)).collect()
+        std::iter::once(self.mark_orphaned()).chain((0..self.count).map(part)).collect()
     }
 
-    /// Removes them, and what says that no value names them.
+    /// Returns the removals of the parts and their orphan marker.
     pub fn removal(&self) -> Vec<Write> {
-        let keys = (0..self.count).map(|number| self.part(number)).chain([self.nameless()]);
+        let keys = (0..self.count).map(|number| self.part(number)).chain([self.orphan_key()]);
         keys.map(|key| Write { key, value: None }).collect()
     }
 
-    fn without_name(&self) -> Write {
-        Write { key: self.nameless(), value: Some(Bytes::copy_from_slice(&self.count.to_be_bytes())) }
+    fn mark_orphaned(&self) -> Write {
+        Write { key: self.orphan_key(), value: Some(Bytes::copy_from_slice(&self.count.to_be_bytes())) }
     }
 }
 
-/// The parts that no value names: whoever owns the shard next removes them.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn nameless(view: &dyn StateView) -> Result<Vec<Parts>, StateError> {
-    let rows = view.scan(&[EXPIRY, NAMELESS], Some(&[EXPIRY, NAMELESS + 1]), NAMELESS_MAX, usize::MAX)?;
-    Ok(rows.iter().filter_map(|(key, value)| Parts::of_nameless(key, value)).collect())
+/// Lists the unreferenced parts, which the shard's next owner removes.
+pub fn orphans(view: &dyn StateView) -> Result<Vec<Parts>, StateError> {
+    let rows = view.scan(&[EXPIRY, ORPHAN], Some(&[EXPIRY, ORPHAN + 1]), ORPHANS_MAX, usize::MAX)?;
+    Ok(rows.iter().filter_map(|(key, value)| Parts::from_orphan_row(key, value)).collect())
 }
 
-/// The rows that name the parts of values, for the values from one key to another, both included.
-pub fn names_of(first: &[u8], last: &[u8]) -> (Bytes, Bytes) {
-    (name_of(first), [&[EXPIRY, NAMED], last, &[0]].concat().into())
+/// Returns the range of the manifests for the value keys `first..=last`.
+pub fn manifest_range(first: &[u8], last: &[u8]) -> (Bytes, Bytes) {
+    (manifest_key(first), [&[EXPIRY, MANIFEST], last, &[0]].concat().into())
 }
 
-/// Whether a row is the value of a key that a guest has.
+/// Whether a row is a guest's value.
 pub fn is_value(key: &[u8]) -> bool {
-    Kind::of(key).is_some_and(Kind::is_value)
+    RowKind::from_row(key).is_some_and(RowKind::is_value)
 }
 
-/// The key of the value whose parts a row names, if it does.
-pub(crate) fn named_by(row: &[u8]) -> Option<&[u8]> {
-    row.strip_prefix(&[EXPIRY, NAMED])
+/// Returns the key of the value that a manifest row belongs to, or `None` for any other row.
+pub(crate) fn parse_manifest_key(row: &[u8]) -> Option<&[u8]> {
+    row.strip_prefix(&[EXPIRY, MANIFEST])
 }
 
-/// The keys of the parts that such a row names.
-pub(crate) fn rows_named(name: &[u8]) -> Result<Vec<Bytes>, StateError> {
-    let (parts, _) = parse_name(name)?;
+/// Returns the row keys of the parts that a manifest references.
+pub(crate) fn part_keys(manifest: &[u8]) -> Result<Vec<Bytes>, StateError> {
+    let (parts, _) = parse_manifest(manifest)?;
     Ok((0..parts.count).map(|number| parts.part(number)).collect())
 }
 
-/// The row that names the parts of a value.
-pub(crate) fn name_of(key: &[u8]) -> Bytes {
-    [&[EXPIRY, NAMED], key].concat().into()
+/// Returns the row key of a value's manifest.
+pub(crate) fn manifest_key(key: &[u8]) -> Bytes {
+    [&[EXPIRY, MANIFEST], key].concat().into()
 }
 
-/// Reads a value whose own row has nothing in it.
-///
-/// # Errors
-/// The state cannot be read, or a part is missing.
-pub fn whole(read: &Read<'_>, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-    let name = name_of(key);
-    let mut named = read(&name)?;
-    // Who does not read in the turn of a call may meet a value that is written anew: it looks again.
+/// Reads a value whose own row is empty, reassembling it from its parts. Fails if a part is missing.
+pub fn read_split_value(read: &ReadRow<'_>, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+    let manifest = manifest_key(key);
+    let mut expected = read(&manifest)?;
+    // A reader that is not serialized with calls can race with an overwrite. Retry if the manifest changed.
     loop {
-        let value = match &named {
-            Some(name) => joined(read, name)?,
+        let value = match &expected {
+            Some(manifest) => assemble(read, manifest)?,
             None => read(key)?,
         };
-        let now = read(&name)?;
+        let now = read(&manifest)?;
         match value {
-            value if now == named && (value.is_some() || named.is_none()) => return Ok(value),
-            None if now == named => return Err(StateError::new("part of a large value is missing")),
-            _ => named = now,
+            value if now == expected && (value.is_some() || expected.is_none()) => return Ok(value),
+            None if now == expected => return Err(StateError::new("part of a large value is missing")),
+            _ => expected = now,
         }
     }
 }
 
-/// The value that such a row names; none where a part is missing.
-fn joined(read: &Read<'_>, name: &[u8]) -> Result<Option<Bytes>, StateError> {
-    let (parts, bytes) = parse_name(name)?;
+/// Reassembles the value that a manifest references, or returns `None` if a part is missing.
+fn assemble(read: &ReadRow<'_>, manifest: &[u8]) -> Result<Option<Bytes>, StateError> {
+    let (parts, bytes) = parse_manifest(manifest)?;
     let mut value = BytesMut::with_capacity(bytes);
     for number in 0..parts.count {
         let Some(part) = read(&parts.part(number))? else { return Ok(None) };
@@ -198,21 +193,21 @@ fn joined(read: &Read<'_>, name: &[u8]) -> Result<Option<Bytes>, StateError> {
     Ok(Some(value.freeze()))
 }
 
-fn parse_name(name: &[u8]) -> Result<(Parts, usize), StateError> {
-    let parsed = name.split_first_chunk::<ID_BYTES>().and_then(|(id, bytes)| {
+fn parse_manifest(manifest: &[u8]) -> Result<(Parts, usize), StateError> {
+    let parsed = manifest.split_first_chunk::<ID_BYTES>().and_then(|(id, bytes)| {
         let bytes = u32::from_be_bytes(bytes.try_into().ok()?) as usize;
         Some((Parts::new(*id, bytes), bytes))
     });
     parsed.ok_or_else(|| StateError::new("the index row of a large value is corrupt"))
 }
 
-/// Whether a call's writes fit into a batch of so many bytes as they are.
+/// Whether a call's writes fit in a batch of `bytes_max` without splitting.
 pub fn fit(writes: &[Write], bytes_max: usize) -> bool {
-    bytes_of(writes) <= bytes_max
+    total_bytes(writes) <= bytes_max
         && writes.iter().all(|write| !is_value(&write.key) || value_bytes(write) <= PART_BYTES)
 }
 
-/// The next batch of rows that write parts, or remove them.
+/// Takes the next batch from rows that write or remove parts.
 pub fn next_batch(rows: &mut impl Iterator<Item = Write>) -> Option<Vec<Write>> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while bytes < BATCH_BYTES
@@ -228,53 +223,53 @@ fn value_bytes(write: &Write) -> usize {
     write.value.as_ref().map_or(0, Bytes::len)
 }
 
-/// Bytes of the keys and values of these writes.
-pub fn bytes_of(writes: &[Write]) -> usize {
+/// Returns the total size of the keys and values in `writes`.
+pub fn total_bytes(writes: &[Write]) -> usize {
     writes.iter().map(|write| write.key.len() + value_bytes(write)).sum()
 }
 
-/// Has the largest values go into parts, until the call's own batch has room for the rest. `ids` are drawn by chance.
-///
-/// # Errors
-/// The state cannot be read, or there is no id.
-pub fn divide(
-    read: &Read<'_>,
+/// Splits the largest values into parts until the rest fits in the call's own batch. `ids` must return random
+/// IDs.
+pub fn split_values(
+    read: &ReadRow<'_>,
     mut writes: Vec<Write>,
-    ids: impl Fn() -> Result<Id, StateError>,
-) -> Result<Divided, StateError> {
-    let (mut names, mut replaced) = (BTreeMap::new(), Vec::new());
+    ids: impl Fn() -> Result<PartsId, StateError>,
+) -> Result<SplitWrites, StateError> {
+    let (mut manifests, mut replaced) = (BTreeMap::new(), Vec::new());
     for write in writes.iter().filter(|write| is_value(&write.key)) {
-        let name = name_of(&write.key);
-        if let Some(before) = read(&name)? {
-            replaced.push(parse_name(&before)?.0);
-            names.insert(name, None);
+        let manifest = manifest_key(&write.key);
+        if let Some(before) = read(&manifest)? {
+            replaced.push(parse_manifest(&before)?.0);
+            manifests.insert(manifest, None);
         }
     }
     let mut values = Vec::new();
-    let mut left = bytes_of(&writes) + names.keys().map(|name| name.len() + NAMING_BYTES).sum::<usize>();
+    let mut left = total_bytes(&writes)
+        + manifests.keys().map(|manifest| manifest.len() + MANIFEST_OVERHEAD_BYTES).sum::<usize>();
     let mut largest: Vec<usize> = (0..writes.len())
         .filter(|at| {
-            is_value(&writes[*at].key) && value_bytes(&writes[*at]) > writes[*at].key.len() + NAMING_BYTES
+            is_value(&writes[*at].key)
+                && value_bytes(&writes[*at]) > writes[*at].key.len() + MANIFEST_OVERHEAD_BYTES
         })
         .collect();
     largest.sort_by_key(|at| std::cmp::Reverse(value_bytes(&writes[*at])));
     for at in largest {
         let write = &mut writes[at];
         let bytes = value_bytes(write);
-        if bytes <= PART_BYTES && left <= UNDIVIDED_BYTES_MAX {
+        if bytes <= PART_BYTES && left <= UNSPLIT_BYTES_MAX {
             break;
         }
         let Some(value) = write.value.replace(Bytes::new()) else { continue };
         let parts = Parts::new(ids()?, bytes);
-        let name = [&parts.id[..], &(bytes as u32).to_be_bytes()].concat();
-        left = left - bytes + write.key.len() + NAMING_BYTES;
-        names.insert(name_of(&write.key), Some(Bytes::from(name)));
+        let manifest = [&parts.id[..], &(bytes as u32).to_be_bytes()].concat();
+        left = left - bytes + write.key.len() + MANIFEST_OVERHEAD_BYTES;
+        manifests.insert(manifest_key(&write.key), Some(Bytes::from(manifest)));
         values.push((parts, value));
     }
-    writes.extend(names.into_iter().map(|(key, value)| Write { key, value }));
-    writes.extend(replaced.iter().map(Parts::without_name));
-    writes.extend(values.iter().map(|(parts, _)| Write { key: parts.nameless(), value: None }));
-    Ok(Divided { values, writes, replaced })
+    writes.extend(manifests.into_iter().map(|(key, value)| Write { key, value }));
+    writes.extend(replaced.iter().map(Parts::mark_orphaned));
+    writes.extend(values.iter().map(|(parts, _)| Write { key: parts.orphan_key(), value: None }));
+    Ok(SplitWrites { values, writes, replaced })
 }
 
 #[cfg(test)]
@@ -298,26 +293,27 @@ mod tests {
         |key| Ok(rows.get(key).cloned())
     }
 
-    /// What guests see.
-    fn seen(rows: &Rows) -> Rows {
+    /// Returns the values as guests see them.
+    fn visible_values(rows: &Rows) -> Rows {
         let values = rows.keys().filter(|key| is_value(key));
-        values.map(|key| (key.clone(), whole(&read(rows), key).unwrap().unwrap())).collect()
+        values.map(|key| (key.clone(), read_split_value(&read(rows), key).unwrap().unwrap())).collect()
     }
 
-    /// The batches of a write, in order.
+    /// Returns the batches for a call's writes, in order.
     fn batches(rows: &Rows, writes: &[Write], next: &Cell<u8>) -> Vec<Vec<Write>> {
         let id = || Ok([next.replace(next.get() + 1); ID_BYTES]);
-        let Divided { values, writes, replaced } = divide(&read(rows), writes.to_vec(), id).unwrap();
-        assert!(fit(&writes, UNDIVIDED_BYTES_MAX), "the last batch has its bounds");
+        let SplitWrites { values, writes, replaced } =
+            split_values(&read(rows), writes.to_vec(), id).unwrap();
+        assert!(fit(&writes, UNSPLIT_BYTES_MAX), "the last batch has its bounds");
         let parts: Vec<Write> = values.iter().flat_map(|(parts, value)| parts.rows(value)).collect();
         let parts = parts.chunks(3).map(<[Write]>::to_vec);
         parts.chain([writes]).chain(replaced.iter().map(Parts::removal)).collect()
     }
 
-    /// What the next epoch does before its first call.
-    fn tidy(rows: &mut Rows) {
-        let nameless = nameless(&crate::memory::Rows(rows.clone())).unwrap();
-        nameless.iter().for_each(|parts| apply(rows, &parts.removal()));
+    /// Removes orphaned parts, as the next epoch does before its first call.
+    fn remove_orphans(rows: &mut Rows) {
+        let orphaned = orphans(&crate::memory::MemoryState(rows.clone())).unwrap();
+        orphaned.iter().for_each(|parts| apply(rows, &parts.removal()));
     }
 
     fn set(key: &'static str, byte: u8, bytes: usize) -> Write {
@@ -325,28 +321,28 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_what_is_on_disks() {
+    fn row_format_is_stable() {
         let (next, mut rows) = (Cell::new(7), Rows::new());
         for batch in batches(&rows, &[set("\0k", b'v', PART_BYTES + 1)], &next) {
             apply(&mut rows, &batch);
         }
         let id = [7; ID_BYTES];
-        let name = [&id[..], &[0, 0, 0xc0, 1]].concat();
+        let manifest = [&id[..], &[0, 0, 0xc0, 1]].concat();
         let expected = [
             ([&b"\x0f\x02"[..], &id, &[0, 0]].concat(), vec![b'v'; PART_BYTES]),
             ([&b"\x0f\x02"[..], &id, &[0, 1]].concat(), b"v".to_vec()),
-            (b"\x0f\x03\0k".to_vec(), name),
+            (b"\x0f\x03\0k".to_vec(), manifest),
             (b"\0k".to_vec(), Vec::new()),
         ];
         assert_eq!(rows, expected.map(|(key, value)| (key.into(), value.into())).into());
         assert_eq!(
-            Parts::new(id, 1).without_name(),
+            Parts::new(id, 1).mark_orphaned(),
             Write { key: [&b"\x0f\x04"[..], &id].concat().into(), value: Some(Bytes::from_static(&[0, 1])) }
         );
     }
 
     #[test]
-    fn a_write_is_seen_whole_or_not_at_all_wherever_the_log_ends() {
+    fn split_write_is_atomic() {
         let many = ["\0a", "\0b", "\0c", "\0d", "\0e"].map(|key| set(key, b'm', 200 << 10));
         let small: Vec<Write> = (0..900_u32)
             .map(|number| Write {
@@ -365,13 +361,13 @@ mod tests {
         let (next, mut rows) = (Cell::new(0), Rows::new());
         for call in calls {
             let batches = batches(&rows, &call, &next);
-            let (before, mut after) = (seen(&rows), seen(&rows));
+            let (before, mut after) = (visible_values(&rows), visible_values(&rows));
             apply(&mut after, &call);
             for end in 0..=batches.len() {
                 let mut rows = rows.clone();
                 batches[..end].iter().for_each(|batch| apply(&mut rows, batch));
-                tidy(&mut rows);
-                let now = seen(&rows);
+                remove_orphans(&mut rows);
+                let now = visible_values(&rows);
                 assert!(
                     now == if end == batches.len() || now == after { after.clone() } else { before.clone() }
                 );
@@ -379,28 +375,29 @@ mod tests {
                 let named = now.values().filter(|value| value.len() > PART_BYTES);
                 let least: usize = named.map(|value| value.len().div_ceil(PART_BYTES)).sum();
                 assert!(parts >= least && parts <= least + now.len(), "{parts} parts, {least} are needed");
-                assert!(!rows.keys().any(|key| key.starts_with(&[EXPIRY, NAMELESS])));
+                assert!(!rows.keys().any(|key| key.starts_with(&[EXPIRY, ORPHAN])));
             }
             batches.iter().for_each(|batch| apply(&mut rows, batch));
-            assert!(seen(&rows) == after);
+            assert!(visible_values(&rows) == after);
         }
     }
 
     #[test]
-    fn what_fits_is_left_as_it_is() {
+    fn small_values_are_not_split() {
         let writes = [set("\0a", b'1', PART_BYTES), set("\0b", b'1', 5)];
-        assert!(fit(&writes, UNDIVIDED_BYTES_MAX));
-        let divided = divide(&read(&Rows::new()), writes.to_vec(), || unreachable!()).unwrap();
-        assert_eq!((divided.writes, divided.values, divided.replaced), (writes.to_vec(), vec![], vec![]));
+        assert!(fit(&writes, UNSPLIT_BYTES_MAX));
+        let split = split_values(&read(&Rows::new()), writes.to_vec(), || unreachable!()).unwrap();
+        assert_eq!((split.writes, split.values, split.replaced), (writes.to_vec(), vec![], vec![]));
     }
 
     #[test]
-    fn a_thousand_values_fit_whatever_their_size_is() {
+    fn thousand_values_of_any_size_fit() {
         for bytes in [100, 850, 1_000, 1_100, 8_000] {
             let row =
                 |number| Write { key: format!("\0{number:050}").into(), value: Some(vec![0; bytes].into()) };
-            let divided = divide(&read(&Rows::new()), (0..1_000).map(row).collect(), || Ok([0; ID_BYTES]));
-            assert!(fit(&divided.unwrap().writes, UNDIVIDED_BYTES_MAX), "{bytes}");
+            let split =
+                split_values(&read(&Rows::new()), (0..1_000).map(row).collect(), || Ok([0; ID_BYTES]));
+            assert!(fit(&split.unwrap().writes, UNSPLIT_BYTES_MAX), "{bytes}");
         }
     }
 }

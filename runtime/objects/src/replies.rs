@@ -1,27 +1,34 @@
-//! Idempotency keys: a client that is not sure whether its call was carried out sends it again under the same key, and gets the first reply.
+//! Idempotency keys. A client that does not know whether its call was executed retries with the same key, and
+//! gets the original reply.
 //!
-//! The reply is a row of the workload's own state on the shard, written in one batch with what the call wrote: so it moves with the shard, and
-//! one is never there without the other. A call that wrote nothing is not kept; it runs again. Guests see none of these rows:
+//! The reply is a row in the workload's state on the shard, written in the same batch as the call's writes.
+//! It therefore moves with the shard, and neither exists without the other. A call that wrote nothing is not
+//! recorded, and runs again. Each input of a hash is prefixed with its length (8 bytes, big-endian). Guests
+//! cannot see these rows:
 //!
 //! ```text
-//! 2, first 16 bytes of sha256(key, 0, idempotency-key)    fingerprint of request and caller, number, version, reply, and
-//!                                                         the first 8 bytes of sha256(key)
-//! 3, number (8 bytes, big-endian)                         the 16 bytes above, and when it was kept: the oldest goes first
-//! 4                                                       numbers of the oldest and the next
-//! 5                                                       the clock of kept replies
+//! 2, first 16 bytes of                  fingerprint of request and caller, number, version, reply,
+//!    sha256(key, idempotency-key)       and the first 8 bytes of sha256(key)
+//! 3, number (8 bytes, big-endian)       the 16 bytes above, and the time of recording: the eviction order
+//! 4                                     the oldest number and the next number
+//! 5                                     the retention clock
 //! ```
 //!
-//! A fingerprint is 8 bytes of what was asked for and 8 of who asked: the guest may answer each caller otherwise. Who asked is the caller, where
-//! a node knows one, and else whoever has the key, if nobody can guess that: tokens and cookies are renewed. Under a short key it is who sends the same
-//! credentials, as it was under every key before formats of level 8. Before level 4 a fingerprint was one of both, and of the request alone for a call
-//! that is not of wasi:http.
+//! A fingerprint has 8 bytes for the request and 8 for the caller, because a guest may reply differently to
+//! each caller. The caller is the authenticated identity, if the node has one. Otherwise it is any holder of
+//! the idempotency key, provided that the key is too long to guess, because tokens and cookies get renewed.
+//! With a short key, the caller is identified by its credentials, as it was for all keys before format
+//! level 8. Before level 4, the fingerprint was a single hash of both, or of the request alone for calls
+//! other than wasi:http.
 //!
-//! A reply goes when there are too many; that the call was carried out stays known for many more, since a
-//! call that was forgotten altogether would be carried out again. That goes when there are too many or when
-//! it is too old. All of it happens by writes in the log: whoever owns the shard forgets the same. Their
-//! clock counts microseconds (8 bytes, big-endian) in which an owner has served the shard, by its own
-//! monotonic clock, from one kept reply to the next; what lies between two owners is not counted. So none is
-//! forgotten too early, whatever wall clocks say.
+//! The oldest replies are evicted when there are too many. The record that a call was executed is retained
+//! for many more calls, because a call that is forgotten entirely would be executed again. Records are
+//! evicted by count and by age. All eviction happens through writes in the log, so every owner of the shard
+//! evicts the same records.
+//!
+//! The retention clock counts the microseconds (8 bytes, big-endian) for which an owner has served the shard,
+//! measured on its monotonic clock from one recorded reply to the next. Time between owners is not counted.
+//! No record therefore expires early, regardless of wall clocks.
 
 pub(crate) mod restore;
 
@@ -33,76 +40,76 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
 
-use crate::rows::Kind;
+use crate::rows::RowKind;
 use crate::state::{StateError, StateView, Write};
 
-/// The header with the key, in lower case.
+/// The name of the idempotency key header, in lower case.
 pub const HEADER: &str = "idempotency-key";
-/// Replies that a workload keeps on one shard; the oldest goes when one more comes.
-pub const KEPT_MAX: u64 = 1_000;
-/// Calls of which a workload knows on one shard that they were carried out: more than come before a client
-/// tries again.
-pub const KNOWN_MAX: u64 = 100_000;
-/// Where a workload may keep little state, they take this part of it at most, though never fewer than
-/// [`KEPT_MAX`] are known.
-const KNOWN_PART: u64 = 32;
-/// Bytes that each takes without its reply, keys included.
-const KNOWN_BYTES: u64 = 80;
-/// How long a reply is kept at most, in time that the shard was served: longer than any client tries again.
-pub const KEPT_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Calls that are forgotten with one call at most: more than come with it, so that all the old ones go in
-/// time.
-const FORGOTTEN_AT_ONCE: usize = 4;
-/// The largest reply that is kept, in bytes: one row of the state. Of a larger one only is kept that it was given.
+/// Maximum number of replies stored per workload and shard. The oldest is evicted first.
+pub const REPLIES_MAX: u64 = 1_000;
+/// Maximum number of executed calls recorded per workload and shard: more than arrive before a client
+/// retries.
+pub const RECORDS_MAX: u64 = 100_000;
+/// Records use at most the state quota divided by this number, but at least [`REPLIES_MAX`] are retained.
+const QUOTA_DIVISOR: u64 = 32;
+/// The size of a record without its reply, including keys.
+const RECORD_BYTES: u64 = 80;
+/// Maximum age of a record, counted while the shard is served: longer than any client retries.
+pub const RECORD_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Maximum number of records evicted per call. This is more than a call adds, so all old records are
+/// eventually removed.
+const EVICTIONS_PER_CALL_MAX: usize = 4;
+/// Maximum size of a stored reply, which must fit in one row. For a larger reply, only the execution is
+/// recorded.
 const REPLY_BYTES_MAX: usize = 32 << 10;
 
-/// The first bytes of all these rows.
+/// The range of the first bytes of these rows.
 pub const KINDS: Range<u8> = RECORD..CLOCK + 1;
-const RECORD: u8 = Kind::Reply as u8;
-const ORDER: u8 = Kind::ReplyOrder as u8;
-const COUNT: u8 = Kind::ReplyCount as u8;
-const CLOCK: u8 = Kind::ReplyClock as u8;
+const RECORD: u8 = RowKind::Reply as u8;
+const ORDER: u8 = RowKind::ReplyOrder as u8;
+const COUNT: u8 = RowKind::ReplyCount as u8;
+const CLOCK: u8 = RowKind::ReplyClock as u8;
 const NAME_BYTES: usize = 16;
 /// Bytes that identify a record's key. They end the row, where older builds ignore them. Builds of level 9
 /// write them only with a reply, and earlier builds never do.
 const OWNER_BYTES: usize = 8;
-/// Of a fingerprint, what is of the request; the rest is of its caller.
+/// The size of a fingerprint's request half. The rest identifies the caller.
 const REQUEST_BYTES: usize = 8;
-/// What the level of formats must be for the fingerprint in two parts.
+/// The format level that introduced two-part fingerprints.
 const PARTS_SINCE: u32 = 4;
-/// And for callers who are known by more than their credentials.
+/// The format level from which callers are identified by more than their credentials.
 const CALLERS_SINCE: u32 = 8;
-/// So long are keys that nobody guesses: a UUID has 36 letters, and 32 without its hyphens.
+/// Keys of at least this length are considered unguessable. A UUID has 36 characters, or 32 without hyphens.
 const SECRET_KEY_BYTES: usize = 32;
 
-/// A call that was made under an idempotency key.
+/// The identity of a call that has an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Idempotent {
+pub struct IdempotentCall {
     name: [u8; NAME_BYTES],
-    /// The one that is written.
+    /// The fingerprint to write.
     fingerprint: [u8; NAME_BYTES],
-    /// Those that other levels of formats have written for the same call.
-    others: [[u8; NAME_BYTES]; 2],
-    /// Which key it is for.
+    /// The fingerprints that other format levels write for the same call.
+    other_fingerprints: [[u8; NAME_BYTES]; 2],
+    /// A hash of the call's key.
     owner: [u8; OWNER_BYTES],
 }
 
-/// What the state says of such a call.
+/// The result of looking up an idempotency key.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Known {
-    /// Nothing: it is new, or too old, or wrote nothing.
-    Nothing,
-    /// It was carried out, by this version, with this reply; none where that is not kept: it was too large,
-    /// or too many came after it.
+pub enum IdempotencyStatus {
+    /// No record exists: the call is new, has expired, or wrote nothing.
+    Unknown,
+    /// The call was executed by this version, with this reply. The reply is `None` if it was too large or has
+    /// been evicted.
     Replied(u64, Option<GuestReply>),
-    /// It was carried out for a caller with other credentials.
-    ForAnother,
-    /// Another request was made under the same key.
-    Other,
+    /// The call was executed for a caller with different credentials.
+    DifferentCaller,
+    /// The key was used for a different request.
+    DifferentRequest,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Record {
+struct IdempotencyRecord {
     fingerprint: [u8; NAME_BYTES],
     number: u64,
     version: u64,
@@ -110,116 +117,111 @@ struct Record {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Count {
+struct RecordNumbers {
     oldest: u64,
     next: u64,
 }
 
-impl Idempotent {
-    /// The call's name by its key, if it has one, in a cluster at that level of formats.
-    pub fn of(request: &GuestRequest, formats: u32) -> Option<Idempotent> {
+impl IdempotentCall {
+    /// Identifies a call at the format level `formats`. Returns `None` if it has no idempotency key.
+    pub fn from_request(request: &GuestRequest, formats: u32) -> Option<IdempotentCall> {
         let (_, key) = request.headers.iter().find(|(name, _)| name == HEADER)?;
         let name = digest(&[request.key.as_bytes(), key.as_bytes()]);
-        let all = |name: &str| {
+        let header_values = |name: &str| {
             let named = request.headers.iter().filter(|(given, _)| given == name);
             named.map(|(_, value)| value.as_str()).collect::<Vec<_>>().join("\n")
         };
-        let credentials = ["authorization", "cookie"].map(all);
+        let credentials = ["authorization", "cookie"].map(header_values);
         let credentials = credentials.each_ref().map(String::as_bytes);
-        let caller = all(CALLER);
-        let who = match caller.is_empty() && key.len() < SECRET_KEY_BYTES {
+        let caller = header_values(CALLER);
+        let caller_hash = match caller.is_empty() && key.len() < SECRET_KEY_BYTES {
             true => digest(&credentials),
             false => digest(&[caller.as_bytes()]),
         };
         let (method, body) = (request.method.as_bytes(), &request.body[..]);
-        let (what, older) = match &request.http {
+        let (request_hash, legacy) = match &request.http {
             None => {
-                let what = digest(&[method, body]);
-                (what, what)
+                let request_hash = digest(&[method, body]);
+                (request_hash, request_hash)
             }
             Some(http) => {
                 let path = http.path_and_query.as_bytes();
                 (digest(&[method, path, body]), digest(&[method, path, credentials[0], credentials[1], body]))
             }
         };
-        let by = |who: [u8; NAME_BYTES]| {
-            let mut fingerprint = what;
-            fingerprint[REQUEST_BYTES..].copy_from_slice(&who[REQUEST_BYTES..]);
+        let fingerprint_for = |caller_hash: [u8; NAME_BYTES]| {
+            let mut fingerprint = request_hash;
+            fingerprint[REQUEST_BYTES..].copy_from_slice(&caller_hash[REQUEST_BYTES..]);
             fingerprint
         };
-        let (by_caller, by_credentials) = (by(who), by(digest(&credentials)));
+        let (by_caller, by_credentials) =
+            (fingerprint_for(caller_hash), fingerprint_for(digest(&credentials)));
         let (fingerprint, others) = if formats >= CALLERS_SINCE {
-            (by_caller, [by_credentials, older])
+            (by_caller, [by_credentials, legacy])
         } else if formats >= PARTS_SINCE {
-            (by_credentials, [by_caller, older])
+            (by_credentials, [by_caller, legacy])
         } else {
-            (older, [by_credentials, by_caller])
+            (legacy, [by_credentials, by_caller])
         };
-        Some(Idempotent { name, fingerprint, others, owner: owner(&request.key) })
+        Some(IdempotentCall { name, fingerprint, other_fingerprints: others, owner: owner(&request.key) })
     }
 
-    /// The same for a call that is to be carried out later: it is another one than the same call at once.
+    /// Marks the call as deferred, which distinguishes it from the same call executed immediately.
     #[must_use]
-    pub fn later(mut self) -> Idempotent {
-        for fingerprint in self.others.iter_mut().chain([&mut self.fingerprint]) {
+    pub fn deferred(mut self) -> IdempotentCall {
+        for fingerprint in self.other_fingerprints.iter_mut().chain([&mut self.fingerprint]) {
             fingerprint[0] = !fingerprint[0];
         }
         self
     }
 
-    /// The name of a message that a client has sent, by which it asks for the reply.
-    pub fn of_message(key: &str, ticket: u64) -> Idempotent {
+    /// Identifies a client's message by the ticket with which the client fetches the reply.
+    pub fn for_message(key: &str, ticket: u64) -> IdempotentCall {
         let name = digest(&[key.as_bytes(), b"message", &ticket.to_be_bytes()]);
-        Idempotent { name, fingerprint: name, others: [name; 2], owner: owner(key) }
+        IdempotentCall { name, fingerprint: name, other_fingerprints: [name; 2], owner: owner(key) }
     }
 
-    /// Asks the state for the call.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub fn look_up(&self, state: &dyn StateView) -> Result<Known, StateError> {
-        let Some(row) = state.get(&self.record_key())? else { return Ok(Known::Nothing) };
-        let record: Record = read(&row)?;
+    /// Looks up the call's record.
+    pub fn look_up(&self, state: &dyn StateView) -> Result<IdempotencyStatus, StateError> {
+        let Some(row) = state.get(&self.record_key())? else { return Ok(IdempotencyStatus::Unknown) };
+        let record: IdempotencyRecord = read(&row)?;
         let is_same_request = record.fingerprint[..REQUEST_BYTES] == self.fingerprint[..REQUEST_BYTES];
         Ok(match record.fingerprint {
-            found if found == self.fingerprint || self.others.contains(&found) => {
-                Known::Replied(record.version, record.reply)
+            found if found == self.fingerprint || self.other_fingerprints.contains(&found) => {
+                IdempotencyStatus::Replied(record.version, record.reply)
             }
-            _ if is_same_request => Known::ForAnother,
-            _ => Known::Other,
+            _ if is_same_request => IdempotencyStatus::DifferentCaller,
+            _ => IdempotencyStatus::DifferentRequest,
         })
     }
 
-    /// What is to be written beside the call's own writes, so that a retry gets this reply; `served` is for
-    /// how long this owner has served the shard since it has kept one, or since it began. `state_bytes_max`
-    /// is what the workload may keep on the shard.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub fn changes(
+    /// Returns the writes to add to the call's own, so that a retry gets this reply. `served` is how long
+    /// this owner has served the shard since it last recorded a reply, or since it took over.
+    /// `state_bytes_max` is the workload's quota on the shard.
+    pub fn record_reply(
         &self,
         state: &dyn StateView,
         state_bytes_max: u64,
         (version, reply): (u64, &GuestReply),
         served: Duration,
     ) -> Result<Vec<Write>, StateError> {
-        let known_max = (state_bytes_max / KNOWN_PART / KNOWN_BYTES).clamp(KEPT_MAX, KNOWN_MAX);
+        let records_max = (state_bytes_max / QUOTA_DIVISOR / RECORD_BYTES).clamp(REPLIES_MAX, RECORDS_MAX);
         let mut count = count(state)?;
         let before = state.get(&[CLOCK])?.map_or(0, |row| read_time(&row));
         let now = before.saturating_add(served.as_micros() as u64);
         let mut changes = Vec::with_capacity(7);
-        for _ in 0..FORGOTTEN_AT_ONCE {
+        for _ in 0..EVICTIONS_PER_CALL_MAX {
             let order = order_key(count.oldest);
-            let kept = state.get(&order)?;
+            let stored = state.get(&order)?;
             // A restore leaves gaps, which must not block the expiry of later records.
-            let age = kept
+            let age = stored
                 .as_ref()
                 .map_or(u64::MAX, |row| now.saturating_sub(read_time(&row[row.len().min(NAME_BYTES)..])));
-            let too_old = u128::from(age) > KEPT_AGE_MAX.as_micros();
-            if count.oldest >= count.next || (!too_old && count.next - count.oldest < known_max) {
+            let too_old = u128::from(age) > RECORD_AGE_MAX.as_micros();
+            if count.oldest >= count.next || (!too_old && count.next - count.oldest < records_max) {
                 break;
             }
-            if let Some(name) = kept.as_ref().and_then(|row| row.get(..NAME_BYTES)) {
+            if let Some(name) = stored.as_ref().and_then(|row| row.get(..NAME_BYTES)) {
                 changes.push(Write { key: [&[RECORD], name].concat().into(), value: None });
             }
             changes.push(Write { key: order, value: None });
@@ -227,12 +229,12 @@ impl Idempotent {
         }
         let number = count.next;
         count.next += 1;
-        if let Some(over) = number.checked_sub(KEPT_MAX).filter(|over| *over >= count.oldest) {
-            changes.extend(without_reply(state, over, |_| true)?);
+        if let Some(evicted) = number.checked_sub(REPLIES_MAX).filter(|evicted| *evicted >= count.oldest) {
+            changes.extend(strip_reply(state, evicted, |_| true)?);
         }
         let headers: usize = reply.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-        let kept = (headers + reply.body.len() <= REPLY_BYTES_MAX).then(|| reply.clone());
-        let record = Record { fingerprint: self.fingerprint, number, version, reply: kept };
+        let stored = (headers + reply.body.len() <= REPLY_BYTES_MAX).then(|| reply.clone());
+        let record = IdempotencyRecord { fingerprint: self.fingerprint, number, version, reply: stored };
         changes.push(Write { key: self.record_key(), value: Some(write(&(record, self.owner))?) });
         let ordered = [&self.name[..], &now.to_be_bytes()].concat();
         changes.push(Write { key: order_key(number), value: Some(ordered.into()) });
@@ -247,43 +249,43 @@ impl Idempotent {
     }
 }
 
-/// The number that the next kept reply gets.
+/// Returns the number that the next record will get.
 pub(crate) fn next_number(state: &dyn StateView) -> Result<u64, StateError> {
     Ok(count(state)?.next)
 }
 
-/// Takes the replies of a key, of those before a number. That the calls were carried out stays known. Replies that do not say
-/// whose they are go, too.
-pub(crate) fn withheld(state: &dyn StateView, key: &str, before: u64) -> Result<Vec<Write>, StateError> {
+/// Strips the replies from a key's records numbered below `before`. The records themselves remain. Replies
+/// without an owner hash are stripped too.
+pub(crate) fn strip_replies(state: &dyn StateView, key: &str, before: u64) -> Result<Vec<Write>, StateError> {
     let (own, count) = (owner(key), count(state)?);
-    let numbers = count.oldest.max(count.next.saturating_sub(KEPT_MAX))..before;
-    let is_meant = |owner: &[u8]| owner.is_empty() || owner == own;
-    numbers.filter_map(|number| without_reply(state, number, is_meant).transpose()).collect()
+    let numbers = count.oldest.max(count.next.saturating_sub(REPLIES_MAX))..before;
+    let matches_owner = |owner: &[u8]| owner.is_empty() || owner == own;
+    numbers.filter_map(|number| strip_reply(state, number, matches_owner).transpose()).collect()
 }
 
-fn count(state: &dyn StateView) -> Result<Count, StateError> {
-    state.get(&[COUNT])?.map_or_else(|| Ok(Count::default()), |row| read(&row))
+fn count(state: &dyn StateView) -> Result<RecordNumbers, StateError> {
+    state.get(&[COUNT])?.map_or_else(|| Ok(RecordNumbers::default()), |row| read(&row))
 }
 
 fn owner(key: &str) -> [u8; OWNER_BYTES] {
     digest(&[key.as_bytes()]).first_chunk().copied().unwrap_or_default()
 }
 
-/// Takes the reply from what is known of a call, if its owner is meant.
-fn without_reply(
+/// Strips the reply from one record, if its owner hash matches.
+fn strip_reply(
     state: &dyn StateView,
     number: u64,
-    is_meant: impl Fn(&[u8]) -> bool,
+    matches_owner: impl Fn(&[u8]) -> bool,
 ) -> Result<Option<Write>, StateError> {
     let order = state.get(&order_key(number))?;
     let Some(name) = order.as_ref().and_then(|row| row.get(..NAME_BYTES)) else { return Ok(None) };
     let key: Bytes = [&[RECORD], name].concat().into();
     let Some(row) = state.get(&key)? else { return Ok(None) };
-    let (record, owner): (Record, _) = postcard::take_from_bytes(&row).map_err(unreadable)?;
-    if record.reply.is_none() || !is_meant(owner) {
+    let (record, owner): (IdempotencyRecord, _) = postcard::take_from_bytes(&row).map_err(decode_error)?;
+    if record.reply.is_none() || !matches_owner(owner) {
         return Ok(None);
     }
-    let value = [&write(&Record { reply: None, ..record })?[..], owner].concat();
+    let value = [&write(&IdempotencyRecord { reply: None, ..record })?[..], owner].concat();
     Ok(Some(Write { key, value: Some(value.into()) }))
 }
 
@@ -291,16 +293,16 @@ fn order_key(number: u64) -> Bytes {
     [&[ORDER], &number.to_be_bytes()[..]].concat().into()
 }
 
-/// A reading of the clock; 0 for a row that was written before there was one.
+/// Decodes a time on the retention clock. Returns 0 for a row that predates the clock.
 fn read_time(bytes: &[u8]) -> u64 {
     bytes.try_into().map_or(0, u64::from_be_bytes)
 }
 
 fn read<'a, T: Deserialize<'a>>(row: &'a [u8]) -> Result<T, StateError> {
-    postcard::from_bytes(row).map_err(unreadable)
+    postcard::from_bytes(row).map_err(decode_error)
 }
 
-fn unreadable(error: postcard::Error) -> StateError {
+fn decode_error(error: postcard::Error) -> StateError {
     StateError::new(format!("cannot decode a stored reply: {error}"))
 }
 
@@ -324,66 +326,76 @@ fn digest(parts: &[&[u8]]) -> [u8; NAME_BYTES] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::Rows;
+    use crate::memory::MemoryState;
 
-    impl Rows {
-        fn keep(&mut self, key: &str, served: Duration) {
+    impl MemoryState {
+        fn record(&mut self, key: &str, served: Duration) {
             let reply = GuestReply { status: 200, headers: Vec::new(), body: Bytes::from_static(b"done") };
-            self.keep_within(u64::MAX, key, served, reply);
+            self.record_with_quota(u64::MAX, key, served, reply);
         }
 
-        fn keep_within(&mut self, state_bytes_max: u64, key: &str, served: Duration, reply: GuestReply) {
-            self.apply(call(key).changes(self, state_bytes_max, (1, &reply), served).unwrap());
+        fn record_with_quota(
+            &mut self,
+            state_bytes_max: u64,
+            key: &str,
+            served: Duration,
+            reply: GuestReply,
+        ) {
+            self.apply(call(key).record_reply(self, state_bytes_max, (1, &reply), served).unwrap());
         }
 
-        fn knows(&self, key: &str) -> bool {
-            call(key).look_up(self).unwrap() != Known::Nothing
+        fn has_record(&self, key: &str) -> bool {
+            call(key).look_up(self).unwrap() != IdempotencyStatus::Unknown
         }
     }
 
-    fn call(key: &str) -> Idempotent {
+    fn call(key: &str) -> IdempotentCall {
         let headers = vec![(HEADER.to_owned(), key.to_owned())];
         let (key, method, body) = ("k".to_owned(), "add".to_owned(), Bytes::new());
-        Idempotent::of(&GuestRequest { key, method, headers, body, http: None }, CALLERS_SINCE).unwrap()
+        IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }, CALLERS_SINCE)
+            .unwrap()
     }
 
     #[test]
-    fn a_workload_that_may_keep_little_knows_fewer_calls() {
-        let mut rows = Rows::default();
+    fn small_quota_retains_fewer_records() {
+        let mut rows = MemoryState::default();
         let reply = GuestReply { status: 200, headers: Vec::new(), body: Bytes::new() };
-        let room = 1_200 * KNOWN_PART * KNOWN_BYTES;
+        let quota = 1_200 * QUOTA_DIVISOR * RECORD_BYTES;
         for number in 0..1_300 {
-            rows.keep_within(room, &number.to_string(), Duration::ZERO, reply.clone());
+            rows.record_with_quota(quota, &number.to_string(), Duration::ZERO, reply.clone());
         }
-        assert!(!rows.knows("99") && rows.knows("100"));
-        assert!(rows.bytes() < 1_200 * KNOWN_BYTES + KEPT_MAX * 10);
+        assert!(!rows.has_record("99") && rows.has_record("100"));
+        assert!(rows.bytes() < 1_200 * RECORD_BYTES + REPLIES_MAX * 10);
         let known = |key: &str| call(key).look_up(&rows).unwrap();
-        assert_eq!((known("299"), known("300")), (Known::Replied(1, None), Known::Replied(1, Some(reply))));
+        assert_eq!(
+            (known("299"), known("300")),
+            (IdempotencyStatus::Replied(1, None), IdempotencyStatus::Replied(1, Some(reply)))
+        );
     }
 
     #[test]
-    fn a_reply_goes_once_its_shard_was_served_for_a_day() {
-        let mut rows = Rows::default();
+    fn records_expire_after_one_served_day() {
+        let mut rows = MemoryState::default();
         let hours = |hours: u64| Duration::from_secs(hours * 3600);
         for number in 0..3 {
-            rows.keep(&format!("first-{number}"), hours(0));
+            rows.record(&format!("first-{number}"), hours(0));
         }
-        rows.keep("second", hours(20));
-        rows.keep("third", hours(4));
-        assert!(rows.knows("first-0"), "just a day old");
-        rows.keep("fourth", hours(1));
-        assert!((0..3).all(|number| !rows.knows(&format!("first-{number}"))), "more than a day old");
-        assert!(rows.knows("second") && rows.knows("third") && rows.knows("fourth"));
-        // Four a call at most, and nothing but the clock and the count stays of what is gone.
-        rows.keep("fifth", hours(100));
-        assert!(!rows.knows("fourth") && rows.knows("fifth"));
+        rows.record("second", hours(20));
+        rows.record("third", hours(4));
+        assert!(rows.has_record("first-0"), "just a day old");
+        rows.record("fourth", hours(1));
+        assert!((0..3).all(|number| !rows.has_record(&format!("first-{number}"))), "more than a day old");
+        assert!(rows.has_record("second") && rows.has_record("third") && rows.has_record("fourth"));
+        // Each call evicts at most four records. Only the clock and counter rows outlive them.
+        rows.record("fifth", hours(100));
+        assert!(!rows.has_record("fourth") && rows.has_record("fifth"));
         assert_eq!(rows.0.len(), 4);
     }
 
     #[test]
-    fn rows_are_what_is_on_disks() {
-        let mut rows = Rows::default();
-        rows.keep("once", Duration::from_micros(258));
+    fn row_format_is_stable() {
+        let mut rows = MemoryState::default();
+        rows.record("once", Duration::from_micros(258));
         let written: Vec<String> = rows.0.iter().map(|(key, value)| format!("{key:x} {value:x}")).collect();
         let golden = [
             "02cb0476e1fed926a568c1a9ed82be4635 43400690065ef860979ec875d56cd228000101c8010004646f6e6542d9f8b63022a2b1",
@@ -396,6 +408,6 @@ mod tests {
         // Earlier builds wrote the reply without its owner.
         let (key, row) = rows.0.first_key_value().map(|(key, row)| (key.clone(), row.clone())).unwrap();
         rows.0.insert(key, row.slice(..row.len() - OWNER_BYTES));
-        assert!(rows.knows("once"));
+        assert!(rows.has_record("once"));
     }
 }

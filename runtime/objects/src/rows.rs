@@ -1,146 +1,146 @@
-//! Every kind of row that a workload keeps on a shard. The first byte of a row's key says which it is.
+//! The kinds of rows that a workload stores on a shard. The first byte of a row's key identifies its kind.
 
 use bytes::Bytes;
 
-/// A kind of row, and the byte that its keys begin with.
+/// A kind of row. The discriminant is the first byte of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
+pub enum RowKind {
     /// A value of `shardloom:shard/store`.
     Value = 0x00,
     /// A value of `wasi:keyvalue`.
     BucketValue = 0x01,
-    /// A [reply](crate::replies) that is kept for an idempotency key.
+    /// The stored [reply](crate::replies) for an idempotency key.
     Reply = 0x02,
-    /// Its place among the others.
+    /// A reply's position in the eviction order.
     ReplyOrder = 0x03,
-    /// The numbers of the oldest kept reply and of the next.
+    /// The numbers of the oldest and the next stored reply.
     ReplyCount = 0x04,
-    /// The clock by which they age.
+    /// The retention clock of stored replies.
     ReplyClock = 0x05,
     /// A [timer](crate::timers).
     Timer = 0x06,
-    /// Its place in the order of dates.
+    /// A timer's entry in the index by due time.
     TimerDue = 0x07,
-    /// Says that a run of it was given up.
-    TimerGivenUp = 0x08,
-    /// A [message](crate::messages) that has arrived.
-    MessageWaiting = 0x09,
-    /// One that was given up.
-    MessageGivenUp = 0x0a,
-    /// One that was sent, until its arrival is confirmed.
+    /// Marks a timer that has a dead-lettered run.
+    TimerDeadLetter = 0x08,
+    /// A received [message](crate::messages) that has not been executed yet.
+    MessagePending = 0x09,
+    /// A dead-lettered message.
+    MessageDeadLetter = 0x0a,
+    /// A sent message whose delivery is not confirmed yet.
     MessageSent = 0x0b,
-    /// The last one that has arrived on a channel.
+    /// The name of the last message received on a channel.
     MessageMark = 0x0c,
-    /// The number of the next one that arrives.
+    /// The number of the next message to be received.
     MessageNumber = 0x0d,
-    /// One whose arrival is confirmed while a backup is made.
+    /// A message whose delivery was confirmed during a backup.
     MessageRetained = 0x0e,
-    /// When a value [expires](crate::expiry), or its [parts](crate::parts); that an object is [erased](crate::erasure);
-    /// its [feed](crate::feed) and its [sockets](crate::sockets).
-    BesideValue = 0x0f,
+    /// A value's [TTL](crate::expiry) or [parts](crate::parts), or an object's [erasure
+    /// marker](crate::erasure), [feed](crate::feed) or [sockets](crate::sockets).
+    Auxiliary = 0x0f,
     /// A value of an [object](crate::object).
     ObjectValue = 0x10,
 }
 
-impl Kind {
-    /// All of them, in the order of their bytes.
-    const ALL: [Kind; 17] = [
-        Kind::Value,
-        Kind::BucketValue,
-        Kind::Reply,
-        Kind::ReplyOrder,
-        Kind::ReplyCount,
-        Kind::ReplyClock,
-        Kind::Timer,
-        Kind::TimerDue,
-        Kind::TimerGivenUp,
-        Kind::MessageWaiting,
-        Kind::MessageGivenUp,
-        Kind::MessageSent,
-        Kind::MessageMark,
-        Kind::MessageNumber,
-        Kind::MessageRetained,
-        Kind::BesideValue,
-        Kind::ObjectValue,
+impl RowKind {
+    /// All kinds, ordered by discriminant.
+    const ALL: [RowKind; 17] = [
+        RowKind::Value,
+        RowKind::BucketValue,
+        RowKind::Reply,
+        RowKind::ReplyOrder,
+        RowKind::ReplyCount,
+        RowKind::ReplyClock,
+        RowKind::Timer,
+        RowKind::TimerDue,
+        RowKind::TimerDeadLetter,
+        RowKind::MessagePending,
+        RowKind::MessageDeadLetter,
+        RowKind::MessageSent,
+        RowKind::MessageMark,
+        RowKind::MessageNumber,
+        RowKind::MessageRetained,
+        RowKind::Auxiliary,
+        RowKind::ObjectValue,
     ];
 
-    /// The kind of a row; none for one of a newer build.
-    pub fn of(row: &[u8]) -> Option<Kind> {
-        Kind::ALL.get(usize::from(*row.first()?)).copied()
+    /// Returns a row's kind, or `None` if it was introduced by a newer build.
+    pub fn from_row(row: &[u8]) -> Option<RowKind> {
+        RowKind::ALL.get(usize::from(*row.first()?)).copied()
     }
 
-    /// Whether it is a guest's value. All other rows are the host's.
+    /// Whether this is a guest's value. All other rows are internal.
     pub fn is_value(self) -> bool {
-        matches!(self, Kind::Value | Kind::BucketValue | Kind::ObjectValue)
+        matches!(self, RowKind::Value | RowKind::BucketValue | RowKind::ObjectValue)
     }
 
-    /// The lowest level of formats whose builds keep such rows right.
+    /// Returns the lowest format level that handles this kind correctly.
     pub fn level(self) -> u32 {
         match self {
-            Kind::Value
-            | Kind::BucketValue
-            | Kind::Reply
-            | Kind::ReplyOrder
-            | Kind::ReplyCount
-            | Kind::ReplyClock => 1,
-            Kind::ObjectValue => 5,
-            Kind::Timer | Kind::TimerDue | Kind::TimerGivenUp => 6,
-            Kind::MessageWaiting
-            | Kind::MessageGivenUp
-            | Kind::MessageSent
-            | Kind::MessageMark
-            | Kind::MessageNumber
-            | Kind::MessageRetained
-            | Kind::BesideValue => 7,
+            RowKind::Value
+            | RowKind::BucketValue
+            | RowKind::Reply
+            | RowKind::ReplyOrder
+            | RowKind::ReplyCount
+            | RowKind::ReplyClock => 1,
+            RowKind::ObjectValue => 5,
+            RowKind::Timer | RowKind::TimerDue | RowKind::TimerDeadLetter => 6,
+            RowKind::MessagePending
+            | RowKind::MessageDeadLetter
+            | RowKind::MessageSent
+            | RowKind::MessageMark
+            | RowKind::MessageNumber
+            | RowKind::MessageRetained
+            | RowKind::Auxiliary => 7,
         }
     }
 }
 
-/// Begins the rows that say what has [expired](crate::expiry::Gone).
-pub(crate) const GONE: [u8; 2] = [Kind::BesideValue as u8, 5];
-/// The lowest level of formats whose builds know them.
-pub const GONE_SINCE: u32 = 9;
-/// Begins the rows that say which objects are [erased](crate::erasure).
-pub(crate) const ERASED: [u8; 2] = [Kind::BesideValue as u8, 6];
-/// The lowest level of formats whose builds know them.
+/// The prefix of [expiry watermarks](crate::expiry::ExpiryWatermark).
+pub(crate) const EXPIRY_WATERMARK: [u8; 2] = [RowKind::Auxiliary as u8, 5];
+/// The format level that introduced expiry watermarks.
+pub const EXPIRY_WATERMARK_SINCE: u32 = 9;
+/// The prefix of [erasure markers](crate::erasure).
+pub(crate) const ERASED: [u8; 2] = [RowKind::Auxiliary as u8, 6];
+/// The format level that introduced erasure markers.
 pub const ERASED_SINCE: u32 = 9;
-/// Begins the heads of [feeds](crate::feed).
-pub const HEADS: [u8; 2] = [Kind::BesideValue as u8, 7];
-/// Begins the rows with their events.
-pub const EVENTS: [u8; 2] = [Kind::BesideValue as u8, 8];
-/// Begins the rows of [sockets](crate::sockets).
-pub const WATCHED: [u8; 2] = [Kind::BesideValue as u8, 9];
-/// The lowest level of formats whose builds know these three, and questions.
+/// The prefix of the heads of [feeds](crate::feed).
+pub const HEADS: [u8; 2] = [RowKind::Auxiliary as u8, 7];
+/// The prefix of the event rows of feeds.
+pub const EVENTS: [u8; 2] = [RowKind::Auxiliary as u8, 8];
+/// The prefix of [socket](crate::sockets) rows.
+pub const WATCHED: [u8; 2] = [RowKind::Auxiliary as u8, 9];
+/// The format level that introduced feeds, sockets and queries.
 pub const LIVE_SINCE: u32 = 9;
 
-/// The lowest level of formats whose builds keep a row right; none for one of a newer build.
+/// Returns the lowest format level that handles a row correctly, or `None` for a row from a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {
     match row.first_chunk() {
-        Some(&GONE) => Some(GONE_SINCE),
+        Some(&EXPIRY_WATERMARK) => Some(EXPIRY_WATERMARK_SINCE),
         Some(&ERASED) => Some(ERASED_SINCE),
         Some(&(HEADS | EVENTS | WATCHED)) => Some(LIVE_SINCE),
-        _ => Kind::of(row).map(Kind::level),
+        _ => RowKind::from_row(row).map(RowKind::level),
     }
 }
 
-/// The first key after this one.
-pub fn after(row: &[u8]) -> Bytes {
+/// Returns the smallest key that is greater than `row`.
+pub fn next_key(row: &[u8]) -> Bytes {
     [row, &[0]].concat().into()
 }
 
 #[cfg(test)]
 mod tests {
-    use shardloom_protocol::batch::OWN_KEYS;
+    use shardloom_protocol::batch::INTERNAL_KEYS;
 
     use super::*;
 
     #[test]
-    fn a_row_is_known_by_its_first_byte_and_the_log_knows_which_are_the_hosts() {
-        for kind in Kind::ALL {
-            assert_eq!(Kind::of(&[kind as u8, b'k']), Some(kind));
-            assert_eq!(OWN_KEYS.contains(&(kind as u8)), !kind.is_value(), "{kind:?}");
+    fn first_byte_determines_kind() {
+        for kind in RowKind::ALL {
+            assert_eq!(RowKind::from_row(&[kind as u8, b'k']), Some(kind));
+            assert_eq!(INTERNAL_KEYS.contains(&(kind as u8)), !kind.is_value(), "{kind:?}");
         }
-        assert_eq!([Kind::of(b""), Kind::of(b"\x11")], [None; 2]);
+        assert_eq!([RowKind::from_row(b""), RowKind::from_row(b"\x11")], [None; 2]);
     }
 }

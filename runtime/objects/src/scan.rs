@@ -1,60 +1,60 @@
-//! One answer to a scan: rows of the state and the call's own changes in one order, up to a limit.
+//! Builds one page of a scan by merging stored rows with the call's own changes, up to a limit.
 
 use bytes::Bytes;
 
-use crate::key_layout::Space;
+use crate::key_layout::KeySpace;
 
-/// The most rows of one answer to a scan, whatever limit the guest names, because the host holds them until
-/// the guest has them.
+/// Maximum rows per page, regardless of the guest's limit, because the host buffers them until the guest has
+/// them.
 pub const SCAN_ROWS_MAX: usize = 1_000;
 
-/// Bytes of keys and values at which an answer to a scan ends; the row that reaches it is its last.
+/// A page ends with the row that brings its keys and values to this size.
 pub const SCAN_BYTES_MAX: usize = 1 << 20;
 
-/// One answer to a scan.
+/// One page of a scan.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Page {
-    /// Keys, as the guest knows them, and values.
+pub struct ScanPage {
+    /// Keys, as the guest sees them, and values.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// Whether there are no more; if not, there may be.
+    /// Whether the scan is complete. If not, more rows may follow.
     pub complete: bool,
 }
 
-/// An answer that is being put together; keys as the state has them.
+/// A page under construction. Its keys are state keys.
 #[derive(Debug)]
-pub(crate) struct Filling {
+pub(crate) struct PageBuilder {
     rows: Vec<(Bytes, Bytes)>,
     bytes: usize,
     rows_max: usize,
 }
 
-impl Filling {
-    pub(crate) fn new(rows_max: usize) -> Filling {
-        Filling { rows: Vec::new(), bytes: 0, rows_max: rows_max.min(SCAN_ROWS_MAX) }
+impl PageBuilder {
+    pub(crate) fn new(rows_max: usize) -> PageBuilder {
+        PageBuilder { rows: Vec::new(), bytes: 0, rows_max: rows_max.min(SCAN_ROWS_MAX) }
     }
 
-    /// Rows and bytes that still fit; none when it is full.
-    pub(crate) fn room(&self) -> Option<(usize, usize)> {
+    /// Returns the rows and bytes that still fit, or `None` if the page is full.
+    pub(crate) fn remaining(&self) -> Option<(usize, usize)> {
         let (rows, bytes) = (self.rows_max - self.rows.len(), SCAN_BYTES_MAX.saturating_sub(self.bytes));
         (rows > 0 && bytes > 0).then_some((rows, bytes))
     }
 
-    /// Adds rows of the state, with the changes to the same range of keys applied, both in order, as far as
-    /// they fit.
+    /// Adds stored rows, overlaid with the changes to the same key range, until the page is full. Both inputs
+    /// must be sorted.
     pub(crate) fn merge(
         &mut self,
-        kept: Vec<(Bytes, Bytes)>,
+        stored: Vec<(Bytes, Bytes)>,
         changes: impl Iterator<Item = (Bytes, Option<Bytes>)>,
     ) {
-        let (mut kept, mut changes) = (kept.into_iter().peekable(), changes.peekable());
-        while self.room().is_some() {
-            let row = match (kept.peek(), changes.peek()) {
-                (Some((kept_key, _)), Some((changed_key, _))) if kept_key < changed_key => kept.next(),
-                (Some(_), None) => kept.next(),
+        let (mut stored, mut changes) = (stored.into_iter().peekable(), changes.peekable());
+        while self.remaining().is_some() {
+            let row = match (stored.peek(), changes.peek()) {
+                (Some((stored_key, _)), Some((changed_key, _))) if stored_key < changed_key => stored.next(),
+                (Some(_), None) => stored.next(),
                 (None, None) => return,
-                (kept_row, Some((changed_key, _))) => {
-                    if kept_row.is_some_and(|(kept_key, _)| kept_key == changed_key) {
-                        kept.next();
+                (stored_row, Some((changed_key, _))) => {
+                    if stored_row.is_some_and(|(stored_key, _)| stored_key == changed_key) {
+                        stored.next();
                     }
                     changes.next().and_then(|(key, value)| Some((key, value?)))
                 }
@@ -66,9 +66,8 @@ impl Filling {
         }
     }
 
-    /// The answer, and whether it is complete.
-    pub(crate) fn page(self, space: &Space, complete: bool) -> Page {
+    pub(crate) fn finish(self, space: &KeySpace, complete: bool) -> ScanPage {
         let rows = self.rows.into_iter().map(|(key, value)| (space.guest_key(&key), value)).collect();
-        Page { rows, complete }
+        ScanPage { rows, complete }
     }
 }

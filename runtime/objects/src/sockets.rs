@@ -1,134 +1,133 @@
-//! Sockets whose end their object wants to be told (rule 43).
+//! Sockets whose object asked to be notified when they close (rule 43).
 //!
 //! ```text
-//! 0x0f, 0x09, the key, 0x00, the socket (16 bytes)     its node, and the method that is told
+//! 0x0f, 0x09, key, 0x00, socket ID (16 bytes)     the socket's node, and the method to call
 //! ```
 //!
-//! The end is a [message](crate::inbox), written in the batch that removes the row. A node says when one of its sockets ends,
-//! but that may be lost, or come before the row. So while a key has such rows, a timer of the host's ([`SOCKETS`]) has their
-//! nodes asked.
+//! The notification is a [message](crate::inbox), written in the batch that removes the row. A node reports
+//! when one of its sockets closes, but that report can be lost, or arrive before the row exists. So while a
+//! key has such rows, an internal timer ([`SOCKETS`]) polls their nodes.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use shardloom_protocol::call::GuestReply;
-use shardloom_protocol::live::{SocketId, SocketTurn};
+use shardloom_protocol::live::{SocketContext, SocketId};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
-use crate::inbox::{self, Changed};
-use crate::messages::{Arrived, SOCKET_SENDER, decode, encode};
-use crate::rows::{WATCHED, after};
+use crate::inbox::{self, InboxUpdate};
+use crate::messages::{InboxMessage, SOCKET_SENDER, decode, encode};
+use crate::rows::{WATCHED, next_key};
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{SOCKETS, Timer, TimerName};
 
-/// The header by which a reply asks to be told.
+/// The reply header that requests a close notification.
 const WHEN_CLOSED: &str = "shardloom-when-closed";
-/// Milliseconds between two looks at the sockets of a key. Each is a batch; with two, the end is told within a minute.
-const LOOK_EVERY_MS: u64 = 20_000;
-/// Ends that one batch tells.
-pub const ENDS_MAX: usize = 200;
-/// Rows that are read at once.
+/// Interval between polls of a key's sockets. Each poll writes a batch. Two polls suffice to report a close
+/// within a minute.
+const POLL_INTERVAL_MS: u64 = 20_000;
+/// Maximum number of close notifications per batch.
+pub const CLOSES_PER_BATCH_MAX: usize = 200;
+/// Rows per scan.
 const PAGE_ROWS: usize = 500;
 
-/// Who calls, as the guest of a socket's message is told.
+/// Returns the caller identity that the guest sees for a socket's message.
 pub fn sender(socket: SocketId) -> String {
     format!("socket {socket}")
 }
 
-/// The method that a reply wants told of the socket's end, unless it refuses its message.
+/// Returns the method that a reply asks to have called when the socket closes, unless the reply is an error.
 pub fn when_closed(reply: &GuestReply) -> Option<&str> {
     reply.header(WHEN_CLOSED).filter(|_| reply.status < 400)
 }
 
-/// Whether a message of a socket may be carried out: not once its end is told.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn is_open(view: &dyn StateView, key: &str, turn: SocketTurn) -> Result<bool, StateError> {
-    Ok(!turn.is_watched || view.get(&row(key, turn.socket))?.is_some())
+/// Whether a socket's message may be executed. It may not once the object was notified of the close.
+pub fn is_open(view: &dyn StateView, key: &str, context: SocketContext) -> Result<bool, StateError> {
+    Ok(!context.is_watched || view.get(&row(key, context.socket))?.is_some())
 }
 
-/// What is written with a call whose reply wants this method told of the socket's end.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn watched(
+/// Returns the writes to add to a call whose reply asks for `method` to be called when the socket closes.
+pub fn watch(
     rules: impl Rules,
     view: &dyn StateView,
-    (key, turn): (&str, SocketTurn),
+    (key, context): (&str, SocketContext),
     (method, now): (&str, u64),
 ) -> Result<Vec<Write>, StateError> {
-    let (row, value) = (row(key, turn.socket), Some(encode(&(turn.node, method))?.into()));
+    let (row, value) = (row(key, context.socket), Some(encode(&(context.node, method))?.into()));
     if view.get(&row)? == value {
         return Ok(Vec::new());
     }
     let mut writes = vec![Write { key: row, value }];
-    if rules.holds(Rule::NodeIsAsked) && alarm_of(key).read(view)?.is_none() {
-        writes.push(alarm_of(key).write(Some(&Timer::of_host(now + LOOK_EVERY_MS)))?);
+    if rules.holds(Rule::NodeIsAsked) && poll_timer(key).read(view)?.is_none() {
+        writes.push(poll_timer(key).write(Some(&Timer::internal(now + POLL_INTERVAL_MS)))?);
     }
     Ok(writes)
 }
 
-/// The sockets of a key that have rows, with their nodes.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn all(view: &dyn StateView, key: &str) -> Result<Vec<(SocketId, NodeId)>, StateError> {
-    let (mut found, mut left) = (Vec::new(), rows_of(key));
+/// Lists a key's watched sockets and their nodes.
+pub fn list_watched(view: &dyn StateView, key: &str) -> Result<Vec<(SocketId, NodeId)>, StateError> {
+    let (mut found, mut left) = (Vec::new(), row_range(key));
     while let page @ [.., (last, _)] = &view.scan(&left.start, Some(&left.end), PAGE_ROWS, usize::MAX)?[..] {
         for (row, value) in page {
             let socket = row.last_chunk().map(|socket| SocketId(u128::from_be_bytes(*socket)));
             found.extend(socket.zip(Some(decode::<(NodeId, String)>(value)?.0)));
         }
-        left.start = after(last);
+        left.start = next_key(last);
     }
     Ok(found)
 }
 
-/// What is written when these sockets have ended; nothing for those without a row. Whoever writes it has leave to change
-/// the rows that objects share.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn ended(view: &dyn StateView, key: &str, sockets: &[SocketId], now: u64) -> Result<Changed, StateError> {
+/// Returns the writes that report these sockets as closed, ignoring unwatched ones. The caller must hold the
+/// lock on shared rows.
+pub fn notify_closed(
+    view: &dyn StateView,
+    key: &str,
+    sockets: &[SocketId],
+    now: u64,
+) -> Result<InboxUpdate, StateError> {
     let (mut removals, mut messages) = (Vec::new(), Vec::new());
     for socket in sockets {
         let Some(value) = view.get(&row(key, *socket))? else { continue };
         let (_, method): (NodeId, String) = decode(&value)?;
         let from = Some((SOCKET_SENDER.to_owned(), socket.to_string()));
         let (headers, body) = Default::default();
-        messages.push((key.to_owned(), Arrived { from, method, headers, body, ticket: None, trouble: None }));
+        messages.push((
+            key.to_owned(),
+            InboxMessage { from, method, headers, body, ticket: None, trouble: None },
+        ));
         removals.push(Write { key: row(key, *socket), value: None });
     }
-    let mut changed = inbox::keep(view, messages, now)?;
+    let mut changed = inbox::enqueue(view, messages, now)?;
     changed.writes.extend(removals);
     Ok(changed)
 }
 
-/// What becomes of the timer, in the batch that tells the ends which a look has found.
-///
-/// # Errors
-/// The state cannot be read.
-pub fn looked(view: &dyn StateView, key: &str, found: &[SocketId], now: u64) -> Result<Write, StateError> {
-    let rows = rows_of(key);
+/// Returns the timer update for the batch that reports the closed sockets that a poll `found`.
+pub fn reschedule_poll(
+    view: &dyn StateView,
+    key: &str,
+    found: &[SocketId],
+    now: u64,
+) -> Result<Write, StateError> {
+    let rows = row_range(key);
     let first = view.scan(&rows.start, Some(&rows.end), found.len() + 1, usize::MAX)?;
     let is_left = first.iter().any(|(left, _)| found.iter().all(|socket| row(key, *socket) != left));
-    let due = if found.len() < ENDS_MAX { now + LOOK_EVERY_MS } else { now };
-    alarm_of(key).write(is_left.then(|| Timer::of_host(due)).as_ref())
+    let due = if found.len() < CLOSES_PER_BATCH_MAX { now + POLL_INTERVAL_MS } else { now };
+    poll_timer(key).write(is_left.then(|| Timer::internal(due)).as_ref())
 }
 
-/// The rows of a key's sockets.
-pub fn rows_of(key: &str) -> Range<Bytes> {
-    let before = |end: u8| Bytes::from([&WATCHED, key.as_bytes(), &[end]].concat());
-    before(0)..before(1)
+/// Returns the range of a key's socket rows.
+pub fn row_range(key: &str) -> Range<Bytes> {
+    let bound = |end: u8| Bytes::from([&WATCHED, key.as_bytes(), &[end]].concat());
+    bound(0)..bound(1)
 }
 
 fn row(key: &str, socket: SocketId) -> Bytes {
     [&WATCHED, key.as_bytes(), &[0], &socket.0.to_be_bytes()].concat().into()
 }
 
-fn alarm_of(key: &str) -> TimerName<'_> {
+fn poll_timer(key: &str) -> TimerName<'_> {
     TimerName { key, name: SOCKETS }
 }
 
@@ -137,12 +136,12 @@ mod tests {
     use shardloom_sharding::protocol::rules::AllRules;
 
     use super::*;
-    use crate::memory::Rows;
+    use crate::memory::MemoryState;
 
     #[test]
-    fn the_row_of_a_socket_stays_as_backups_have_it() {
-        let turn = SocketTurn { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
-        let row = watched(AllRules, &Rows::default(), ("b7", turn), ("left", 0)).unwrap().remove(0);
+    fn row_format_is_stable() {
+        let context = SocketContext { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
+        let row = watch(AllRules, &MemoryState::default(), ("b7", context), ("left", 0)).unwrap().remove(0);
         assert_eq!(row.key, [&b"\x0f\x09b7\0"[..], &[0; 14], &[1, 2]].concat());
         assert_eq!(row.value.unwrap(), b"\x01\x07\x04left"[..]);
     }

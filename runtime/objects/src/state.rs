@@ -1,10 +1,9 @@
-//! The state that a call sees, and the changes that it leaves: the interface between guests and the storage
-//! of shards.
+//! The state that a call reads and the changes that it makes: the interface between guests and shard storage.
 
 use bytes::Bytes;
 
 /// [`StateView::scan`], or [`StateView::scan_keys`].
-pub type Scan = fn(
+pub type ScanFn = fn(
     &(dyn StateView + 'static),
     &[u8],
     Option<&[u8]>,
@@ -14,21 +13,16 @@ pub type Scan = fn(
 
 /// One workload's state on one shard, as of the start of a call. It does not change while the call runs.
 ///
-/// A guest's reads end here, on the guest's own fiber. They may wait for a disk, but for nothing else.
+/// A guest's reads are served here, on the guest's own fiber. They may wait for the disk, but for nothing
+/// else.
 ///
 /// Keys are ordered by their bytes, in the layout of [`key_layout`](crate::key_layout).
 pub trait StateView: Send + Sync {
-    /// Reads the value of a key.
-    ///
-    /// # Errors
-    /// Where the state cannot be read; it ends the call.
+    /// Reads the value of a key. An error aborts the call.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError>;
 
-    /// Reads rows in order, from `start` and before `end`: at most `rows` of them, ending with the row that
-    /// brings keys and values to `bytes` or more. An answer with fewer rows and fewer bytes is the last one.
-    ///
-    /// # Errors
-    /// Where the state cannot be read; it ends the call.
+    /// Reads up to `rows` rows in `start..end`, in order, stopping after the row that brings keys and values
+    /// to at least `bytes`. A page that reaches neither limit is the last. An error aborts the call.
     fn scan(
         &self,
         start: &[u8],
@@ -37,10 +31,7 @@ pub trait StateView: Send + Sync {
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError>;
 
-    /// As [`StateView::scan`], for who needs the keys alone: large values may be left out.
-    ///
-    /// # Errors
-    /// As [`StateView::scan`].
+    /// Like [`StateView::scan`], for callers that need only keys. Large values may be omitted.
     fn scan_keys(
         &self,
         start: &[u8],
@@ -51,17 +42,17 @@ pub trait StateView: Send + Sync {
         self.scan(start, end, rows, bytes)
     }
 
-    /// Bytes of all keys and values together, for the quota. Every write asks for it, so it must be available
-    /// at once.
+    /// Returns the total size of all keys and values, for the quota. Every write calls this, so it must not
+    /// block.
     fn bytes(&self) -> u64;
 
-    /// Sets by how many bytes this call may make the state larger, for as long as the view is kept. Says by
-    /// how many the calls beside it may.
+    /// Reserves quota for this call's growth while the view lives, replacing its previous reservation.
+    /// Returns the bytes reserved by concurrent calls.
     fn reserve(&self, _bytes: u64) -> u64 {
         0
     }
 
-    /// Whether it is the state of one object, and not that of a shard.
+    /// Whether this is the state of one object rather than of a shard.
     fn is_object(&self) -> bool {
         false
     }
@@ -75,15 +66,14 @@ pub struct StateError(String);
 /// One change that a call made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// The key, as the state has it.
+    /// The state key.
     pub key: Bytes,
-    /// The key's new value; none removes the key.
+    /// The new value, or `None` to remove the key.
     pub value: Option<Bytes>,
 }
 
 impl StateError {
-    /// An error in words.
-    pub fn new(words: impl Into<String>) -> StateError {
-        StateError(words.into())
+    pub fn new(message: impl Into<String>) -> StateError {
+        StateError(message.into())
     }
 }

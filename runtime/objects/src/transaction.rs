@@ -1,10 +1,10 @@
 //! One call's view of the state: the state as it was when the call began, with the call's own writes applied.
 //!
-//! Only the changes of a call that was answered outlive it. The limits on a call's changes also limit the
-//! memory; repeated writes to one key count once.
+//! A call's changes persist only if it replies. The limits on its changes also bound its memory use. Repeated
+//! writes to one key count once.
 //!
-//! A function here fails where the state cannot be read, which ends the call. What it refuses changes nothing, and the call
-//! goes on. Timers, messages and the rest are in [`call`](crate::call).
+//! The functions here fail if the state cannot be read, which aborts the call. A rejected operation changes
+//! nothing, and the call continues. Timers, messages and other imports are in [`call`](crate::call).
 
 #[cfg(test)]
 mod model;
@@ -15,67 +15,66 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shardloom_protocol::live::Entry;
+use shardloom_protocol::live::FeedEntry;
 
-use crate::bounds::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Refused, WriteBounds};
-use crate::expiry::of_value;
-use crate::key_layout::Space;
+use crate::expiry::ttl_row;
+use crate::key_layout::KeySpace;
+use crate::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, WriteLimits};
 use crate::parts::PART_BYTES;
-use crate::rows::{EVENTS, after};
-use crate::scan::{Filling, Page};
-use crate::state::{Scan, StateError, StateView, Write};
+use crate::rows::{EVENTS, next_key};
+use crate::scan::{PageBuilder, ScanPage};
+use crate::state::{ScanFn, StateError, StateView, Write};
 
-/// What a call has done so far.
+/// The buffered changes of a running call.
 pub struct Transaction {
     pub(crate) view: Arc<dyn StateView>,
-    bounds: WriteBounds,
-    changes: BTreeMap<Bytes, Change>,
-    /// When values expire that the call has written, by their keys.
+    limits: WriteLimits,
+    changes: BTreeMap<Bytes, PendingChange>,
+    /// The expiry times of the values that the call wrote, by key.
     expires: BTreeMap<Bytes, u64>,
     /// Bytes of keys and values of all changes.
     batch_bytes: u64,
-    /// The part of these bytes that belongs to writes, not to removals.
+    /// The part of `batch_bytes` that belongs to writes rather than removals.
     set_bytes: u64,
-    /// The part that stays in one entry of the log: keys, timers and messages.
+    /// The part of `batch_bytes` that must fit in one log entry: keys, timers and messages.
     entry_bytes: u64,
-    /// What it has reserved of the quota.
+    /// The quota reserved by this call.
     reserved_bytes: u64,
     /// Writes and removals so far, including repeated ones.
     writes: u64,
-    /// Messages that it has sent.
+    /// The number of messages sent.
     pub(crate) sent: u32,
-    /// What it tells followers, and the bytes of that.
-    pub(crate) entries: Vec<Entry>,
+    /// The feed entries published. `entries_bytes` is their size.
+    pub(crate) entries: Vec<FeedEntry>,
     pub(crate) entries_bytes: usize,
 }
 
 /// The final change to a key.
 #[derive(Debug)]
-struct Change {
-    /// None removes the key.
+struct PendingChange {
+    /// `None` removes the key.
     value: Option<Bytes>,
-    /// Which write of the call it was; the first is 1.
+    /// The sequence number of the write within the call, starting at 1.
     stamp: u64,
-    /// Bytes of the row that it replaces; read only when the quota is nearly used up.
+    /// The size of the row that it replaces. Read only when the quota is nearly used up.
     replaced_bytes: Option<u64>,
-    kind: Kind,
+    kind: ChangeKind,
 }
 
-/// What a value is.
+/// Whether a changed row may be split into parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// The guest's bytes: whoever writes them may divide them.
+enum ChangeKind {
+    /// A guest's value, which may be split.
     Value,
-    /// A timer or a message, which is one row.
-    Whole,
+    /// A timer or a message, which must be a single row.
+    SingleRow,
 }
 
 impl Transaction {
-    /// One that has changed nothing.
-    pub fn new(view: Arc<dyn StateView>, bounds: WriteBounds) -> Transaction {
+    pub fn new(view: Arc<dyn StateView>, limits: WriteLimits) -> Transaction {
         Transaction {
             view,
-            bounds,
+            limits,
             changes: BTreeMap::new(),
             expires: BTreeMap::new(),
             batch_bytes: 0,
@@ -89,8 +88,8 @@ impl Transaction {
         }
     }
 
-    /// The value of a key now, the call's own writes included.
-    pub fn get(&self, space: &Space, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+    /// Returns a key's current value, including the call's own writes.
+    pub fn get(&self, space: &KeySpace, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         // A key that could not have been written is not looked up.
         if key.len() as u64 > u64::from(KEY_BYTES_MAX) {
             return Ok(None);
@@ -102,135 +101,138 @@ impl Transaction {
         }
     }
 
-    /// The number of this call's write that produced a key's value; 0 if the call has not changed it.
-    pub fn stamp(&self, space: &Space, key: &[u8]) -> u64 {
+    /// Returns the sequence number of the call's last write to a key, or 0 if the call has not changed it.
+    pub fn stamp(&self, space: &KeySpace, key: &[u8]) -> u64 {
         self.changes.get(&space.key(key)).map_or(0, |change| change.stamp)
     }
 
-    /// Accepts a write, or refuses it and changes nothing.
+    /// Sets a value. A rejected write changes nothing.
     pub fn set(
         &mut self,
-        space: &Space,
+        space: &KeySpace,
         key: &[u8],
         value: Vec<u8>,
-    ) -> Result<Result<(), Refused>, StateError> {
+    ) -> Result<Result<(), Rejection>, StateError> {
         self.change(space, key, Some(Bytes::from(value)))
     }
 
-    /// The same for a value that expires at that time, in milliseconds since 1970.
+    /// Sets a value that expires at `time`, in Unix milliseconds.
     pub(crate) fn set_until(
         &mut self,
-        space: &Space,
+        space: &KeySpace,
         key: &[u8],
         value: Vec<u8>,
         time: u64,
-    ) -> Result<Result<(), Refused>, StateError> {
-        let taken = self.set(space, key, value)?;
-        if taken.is_ok() {
+    ) -> Result<Result<(), Rejection>, StateError> {
+        let result = self.set(space, key, value)?;
+        if result.is_ok() {
             self.expires.insert(space.key(key), time);
         }
-        Ok(taken)
+        Ok(result)
     }
 
-    /// The same for a timer or message around bytes of the guest, of which it takes fewer than a value.
-    pub(crate) fn set_around(
+    /// Sets the row of a timer or message. `body` is the guest's part of `value`, and has a lower size limit
+    /// than a value.
+    pub(crate) fn set_record(
         &mut self,
-        space: &Space,
+        space: &KeySpace,
         key: &[u8],
         value: Vec<u8>,
-        guests: &[u8],
-    ) -> Result<Result<(), Refused>, StateError> {
-        if let Err(refused) = self.bounds.check_sizes(&[], guests) {
-            return Ok(Err(refused));
+        body: &[u8],
+    ) -> Result<Result<(), Rejection>, StateError> {
+        if let Err(rejection) = self.limits.check_sizes(&[], body) {
+            return Ok(Err(rejection));
         }
-        if guests.len() as u64 > u64::from(BODY_BYTES_MAX) {
-            let (bytes, max) = (guests.len(), BODY_BYTES_MAX);
-            let words = format!("the body is {bytes} bytes; the limit for timers and messages is {max}");
-            return Ok(Err(Refused::TooLarge(words)));
+        if body.len() as u64 > u64::from(BODY_BYTES_MAX) {
+            let (bytes, max) = (body.len(), BODY_BYTES_MAX);
+            let message = format!("the body is {bytes} bytes; the limit for timers and messages is {max}");
+            return Ok(Err(Rejection::TooLarge(message)));
         }
-        self.replace(space, key, (Some(Bytes::from(value)), Kind::Whole))
+        self.replace(space, key, (Some(Bytes::from(value)), ChangeKind::SingleRow))
     }
 
-    /// Accepts a removal, or refuses it and changes nothing.
-    pub fn delete(&mut self, space: &Space, key: &[u8]) -> Result<Result<(), Refused>, StateError> {
+    /// Removes a value. A rejected removal changes nothing.
+    pub fn delete(&mut self, space: &KeySpace, key: &[u8]) -> Result<Result<(), Rejection>, StateError> {
         self.change(space, key, None)
     }
 
     fn change(
         &mut self,
-        space: &Space,
+        space: &KeySpace,
         key: &[u8],
         value: Option<Bytes>,
-    ) -> Result<Result<(), Refused>, StateError> {
-        if let Err(refused) = self.bounds.check_sizes(key, value.as_deref().unwrap_or_default()) {
-            return Ok(Err(refused));
+    ) -> Result<Result<(), Rejection>, StateError> {
+        if let Err(rejection) = self.limits.check_sizes(key, value.as_deref().unwrap_or_default()) {
+            return Ok(Err(rejection));
         }
-        self.replace(space, key, (value, Kind::Value))
+        self.replace(space, key, (value, ChangeKind::Value))
     }
 
-    /// Accepts a change of what is small enough.
+    /// Applies a change whose key and value sizes are already checked, subject to the per-call limits and the
+    /// quota.
     fn replace(
         &mut self,
-        space: &Space,
+        space: &KeySpace,
         key: &[u8],
-        (value, kind): (Option<Bytes>, Kind),
-    ) -> Result<Result<(), Refused>, StateError> {
+        (value, kind): (Option<Bytes>, ChangeKind),
+    ) -> Result<Result<(), Rejection>, StateError> {
         let key = space.key(key);
         let before = self.changes.get(&key);
         let replaced_bytes = before.and_then(|change| change.replaced_bytes);
-        if before.is_none() && self.changes.len() as u64 >= u64::from(self.bounds.changes) {
-            let words =
-                format!("this call changes too many rows; the `changes` limit is {}", self.bounds.changes);
-            return Ok(Err(Refused::TooLarge(words)));
+        if before.is_none() && self.changes.len() as u64 >= u64::from(self.limits.changes) {
+            let message =
+                format!("this call changes too many rows; the `changes` limit is {}", self.limits.changes);
+            return Ok(Err(Rejection::TooLarge(message)));
         }
         let row_bytes = |value: &Option<Bytes>| (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64;
         let set_bytes = |value: &Option<Bytes>| if value.is_some() { row_bytes(value) } else { 0 };
         let batch_bytes =
             self.batch_bytes - before.map_or(0, |change| row_bytes(&change.value)) + row_bytes(&value);
-        if batch_bytes > self.bounds.batch_bytes_with_keys() {
-            let max = self.bounds.batch_bytes;
-            let words = format!("this call's changes total {batch_bytes} bytes; batch_bytes allows {max}");
-            return Ok(Err(Refused::TooLarge(words)));
+        if batch_bytes > self.limits.batch_bytes_with_keys() {
+            let max = self.limits.batch_bytes;
+            let message = format!("this call's changes total {batch_bytes} bytes; batch_bytes allows {max}");
+            return Ok(Err(Rejection::TooLarge(message)));
         }
         let entry_bytes = |value: &Option<Bytes>, kind| match kind {
-            Kind::Value => key.len() as u64,
-            Kind::Whole => row_bytes(value),
+            ChangeKind::Value => key.len() as u64,
+            ChangeKind::SingleRow => row_bytes(value),
         };
         let entry_bytes = self.entry_bytes
             - before.map_or(0, |change| entry_bytes(&change.value, change.kind))
             + entry_bytes(&value, kind);
         if entry_bytes > ENTRY_BYTES_MAX {
-            let words = format!(
+            let message = format!(
                 "this call's row keys, timers and messages total {entry_bytes} bytes; the limit is {}",
                 ENTRY_BYTES_MAX
             );
-            return Ok(Err(Refused::TooLarge(words)));
+            return Ok(Err(Rejection::TooLarge(message)));
         }
         let set_bytes =
             self.set_bytes - before.map_or(0, |change| set_bytes(&change.value)) + set_bytes(&value);
-        // An erasure is how a full state gets room.
-        let takes_room = value.is_some() && !(matches!(kind, Kind::Whole) && *space == Space::erased());
-        if takes_room && !self.fits(&key, set_bytes)? {
-            return Ok(Err(Refused::Quota(self.bounds.state_bytes)));
+        // Erasure must work on a full state, because it frees space.
+        let needs_quota =
+            value.is_some() && !(matches!(kind, ChangeKind::SingleRow) && *space == KeySpace::erased());
+        if needs_quota && !self.fits(&key, set_bytes)? {
+            return Ok(Err(Rejection::Quota(self.limits.state_bytes)));
         }
         self.batch_bytes = batch_bytes;
         self.set_bytes = set_bytes;
         self.entry_bytes = entry_bytes;
         self.writes += 1;
         self.expires.remove(&key);
-        self.changes.insert(key, Change { value, stamp: self.writes, replaced_bytes, kind });
+        self.changes.insert(key, PendingChange { value, stamp: self.writes, replaced_bytes, kind });
         Ok(Ok(()))
     }
 
     /// Whether the state is within its quota after a write of this many bytes, including `key`.
     ///
-    /// Near the quota the size of each replaced row is looked up, once. A state that is over its quota,
-    /// because that was lowered, accepts writes that do not make it larger.
+    /// Near the quota, the size of each replaced row is looked up once. A state that is over its quota,
+    /// because the quota was lowered, accepts writes that do not make it larger.
     fn fits(&mut self, key: &Bytes, set_bytes: u64) -> Result<bool, StateError> {
         // Reserving `set_bytes` overstates the growth of an overwrite. For a large write, do so only if that
         // leaves room for any concurrent call.
         let is_harmless = set_bytes <= PART_BYTES as u64
-            || set_bytes.saturating_add(self.bounds.batch_bytes) <= self.room(self.reserved_bytes);
+            || set_bytes.saturating_add(self.limits.batch_bytes) <= self.available_quota(self.reserved_bytes);
         if is_harmless && self.try_reserve(set_bytes) {
             return Ok(true);
         }
@@ -249,7 +251,7 @@ impl Transaction {
 
     /// Reserves `growth` bytes of the quota. If they do not fit, the previous reservation stays.
     fn try_reserve(&mut self, growth: u64) -> bool {
-        let fits = growth <= self.room(growth);
+        let fits = growth <= self.available_quota(growth);
         if fits {
             self.reserved_bytes = growth;
         } else {
@@ -259,54 +261,58 @@ impl Transaction {
     }
 
     /// Sets this call's reservation, and returns the quota that the state and other calls leave to it.
-    fn room(&self, reservation: u64) -> u64 {
-        // In this order: a call beside this one gives its bytes back after they are written.
-        let beside = self.view.reserve(reservation);
-        self.bounds.state_bytes.saturating_sub(self.view.bytes()).saturating_sub(beside)
+    fn available_quota(&self, reservation: u64) -> u64 {
+        // The order matters: a concurrent call releases its reservation only after its bytes are written.
+        let reserved_by_others = self.view.reserve(reservation);
+        self.limits.state_bytes.saturating_sub(self.view.bytes()).saturating_sub(reserved_by_others)
     }
 
-    /// Reads rows in order, the call's own writes included, from `start` and before `end`; at most
-    /// `rows_max`.
+    /// Reads up to `rows_max` rows in `start..end`, in order, including the call's own writes.
     pub fn scan(
         &self,
-        space: &Space,
+        space: &KeySpace,
         start: &[u8],
         end: Option<&[u8]>,
         rows_max: usize,
-    ) -> Result<Page, StateError> {
+    ) -> Result<ScanPage, StateError> {
         self.scan_by(<dyn StateView>::scan, space, (start, end), rows_max)
     }
 
-    /// As [`Transaction::scan`], for the keys alone: values may be left out.
-    pub(crate) fn scan_keys(&self, space: &Space, start: &[u8], rows_max: usize) -> Result<Page, StateError> {
+    /// Like [`Transaction::scan`], for keys only. Values may be omitted.
+    pub(crate) fn scan_keys(
+        &self,
+        space: &KeySpace,
+        start: &[u8],
+        rows_max: usize,
+    ) -> Result<ScanPage, StateError> {
         self.scan_by(<dyn StateView>::scan_keys, space, (start, None), rows_max)
     }
 
     fn scan_by(
         &self,
-        scan: Scan,
-        space: &Space,
+        scan: ScanFn,
+        space: &KeySpace,
         (start, end): (&[u8], Option<&[u8]>),
         rows_max: usize,
-    ) -> Result<Page, StateError> {
+    ) -> Result<ScanPage, StateError> {
         let mut from = space.key(start);
         let end = end.map_or_else(|| space.end(), |end| space.key(end));
-        let mut filling = Filling::new(rows_max);
+        let mut builder = PageBuilder::new(rows_max);
         loop {
-            let Some((rows, bytes)) = filling.room() else { return Ok(filling.page(space, false)) };
+            let Some((rows, bytes)) = builder.remaining() else { return Ok(builder.finish(space, false)) };
             if from >= end {
-                return Ok(filling.page(space, true));
+                return Ok(builder.finish(space, true));
             }
-            let kept = scan(&*self.view, &from, Some(&end), rows, bytes)?;
-            let kept_bytes: usize = kept.iter().map(|(key, value)| key.len() + value.len()).sum();
-            // The range of keys that this answer covers.
-            let until = match kept.last() {
-                Some((last, _)) if kept.len() >= rows || kept_bytes >= bytes => after(last),
+            let stored = scan(&*self.view, &from, Some(&end), rows, bytes)?;
+            let stored_bytes: usize = stored.iter().map(|(key, value)| key.len() + value.len()).sum();
+            // The end of the key range that this read covers.
+            let until = match stored.last() {
+                Some((last, _)) if stored.len() >= rows || stored_bytes >= bytes => next_key(last),
                 _ => end.clone(),
             };
-            let stretch = (Bound::Included(&from[..]), Bound::Excluded(&until[..]));
-            let changes = self.changes.range::<[u8], _>(stretch);
-            filling.merge(kept, changes.map(|(key, change)| (key.clone(), change.value.clone())));
+            let range = (Bound::Included(&from[..]), Bound::Excluded(&until[..]));
+            let changes = self.changes.range::<[u8], _>(range);
+            builder.merge(stored, changes.map(|(key, change)| (key.clone(), change.value.clone())));
             from = until;
         }
     }
@@ -316,28 +322,28 @@ impl Transaction {
         self.changes.is_empty() && self.entries.is_empty()
     }
 
-    /// The changes of the call, sorted by key.
+    /// Returns the call's changes, sorted by key.
     pub fn into_writes(self) -> Vec<Write> {
-        let write = |(key, change): (Bytes, Change)| Write { key, value: change.value };
+        let write = |(key, change): (Bytes, PendingChange)| Write { key, value: change.value };
         let mut writes: Vec<Write> = self.changes.into_iter().map(write).collect();
         if !self.expires.is_empty() || !self.entries.is_empty() {
-            writes.extend((!self.entries.is_empty()).then(|| staged(&self.entries)));
+            writes.extend((!self.entries.is_empty()).then(|| stage_entries(&self.entries)));
             let time = |time: u64| Some(Bytes::copy_from_slice(&time.to_be_bytes()));
             let expires = self.expires.iter();
-            writes.extend(expires.map(|(key, at)| Write { key: of_value(key), value: time(*at) }));
-            writes.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+            writes.extend(expires.map(|(key, at)| Write { key: ttl_row(key), value: time(*at) }));
+            writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         }
         writes
     }
 }
 
-/// The [staged](crate::feed) row by which a call tells these entries.
-pub fn staged(entries: &[Entry]) -> Write {
+/// Returns the [staged](crate::feed) row that publishes these entries.
+pub fn stage_entries(entries: &[FeedEntry]) -> Write {
     let entries = postcard::to_allocvec(entries).expect("texts and numbers have an encoding");
     Write { key: Bytes::from_static(&EVENTS), value: Some(entries.into()) }
 }
 
-/// Bytes that a key and its value have in the state.
+/// Returns the stored size of a key and its value.
 fn row_bytes(view: &dyn StateView, key: &Bytes) -> Result<u64, StateError> {
     Ok(view.get(key)?.map_or(0, |value| (key.len() + value.len()) as u64))
 }

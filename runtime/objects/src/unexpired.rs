@@ -1,48 +1,52 @@
-//! A workload's state without the values that are [gone](crate::expiry::Gone) and not removed yet.
+//! A view of a workload's state that hides values that have [expired](crate::expiry::ExpiryWatermark) but are
+//! not removed yet.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::expiry::{of_value, time_of};
+use crate::expiry::{decode_expiry, ttl_row};
 use crate::parts::is_value;
-use crate::rows::after;
-use crate::state::{Scan, StateError, StateView};
+use crate::rows::next_key;
+use crate::state::{ScanFn, StateError, StateView};
 
-/// Rows, and their bytes, that are read at once at least: most of them may be gone.
+/// Minimum rows and bytes per scan, because most of the rows may have expired.
 const PAGE_MIN: (usize, usize) = (64, 64 << 10);
 
-/// The state as a call sees it while a sweep is under way.
-pub struct Unexpired {
-    all: Arc<dyn StateView>,
+/// The state as a call sees it while a sweep is in progress.
+pub struct UnexpiredView {
+    inner: Arc<dyn StateView>,
     until: u64,
 }
 
-impl Unexpired {
-    /// Leaves out the values that expire up to this time.
-    pub fn new(all: Arc<dyn StateView>, until: u64) -> Unexpired {
-        Unexpired { all, until }
+impl UnexpiredView {
+    /// Creates a view that hides values that expire at or before `until`.
+    pub fn new(inner: Arc<dyn StateView>, until: u64) -> UnexpiredView {
+        UnexpiredView { inner, until }
     }
 
-    fn is_gone(&self, key: &[u8]) -> Result<bool, StateError> {
-        let expires = if is_value(key) { self.all.get(&of_value(key))? } else { None };
-        Ok(expires.as_deref().and_then(time_of).is_some_and(|time| time <= self.until))
+    fn is_expired(&self, key: &[u8]) -> Result<bool, StateError> {
+        let expires = if is_value(key) { self.inner.get(&ttl_row(key))? } else { None };
+        Ok(expires.as_deref().and_then(decode_expiry).is_some_and(|time| time <= self.until))
     }
 
     fn scan_by(
         &self,
-        scan: Scan,
+        scan: ScanFn,
         (start, end): (&[u8], Option<&[u8]>),
         (rows, bytes): (usize, usize),
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let (mut found, mut sum, mut from) = (Vec::new(), 0, Bytes::copy_from_slice(start));
         while found.len() < rows {
-            let page = scan(&*self.all, &from, end, rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
+            let page = scan(&*self.inner, &from, end, rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
             let Some((last, _)) = page.last() else { break };
-            from = after(last);
+            from = next_key(last);
             for (key, value) in page {
-                // In this order: a call beside this one may have removed it since, and its time with it.
-                if self.is_gone(&key)? || self.all.scan_keys(&key, Some(&after(&key)), 1, 0)?.is_empty() {
+                // The order matters: a concurrent call may have removed both the value and its TTL row since
+                // the scan.
+                if self.is_expired(&key)?
+                    || self.inner.scan_keys(&key, Some(&next_key(&key)), 1, 0)?.is_empty()
+                {
                     continue;
                 }
                 sum += key.len() + value.len();
@@ -56,9 +60,9 @@ impl Unexpired {
     }
 }
 
-impl StateView for Unexpired {
+impl StateView for UnexpiredView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        if self.is_gone(key)? { Ok(None) } else { self.all.get(key) }
+        if self.is_expired(key)? { Ok(None) } else { self.inner.get(key) }
     }
 
     fn scan(
@@ -82,28 +86,28 @@ impl StateView for Unexpired {
     }
 
     fn bytes(&self) -> u64 {
-        self.all.bytes()
+        self.inner.bytes()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::Rows;
+    use crate::memory::MemoryState;
     use crate::state::Write;
 
     #[test]
-    fn a_scan_finds_what_a_state_without_the_expired_values_has() {
-        let (mut all, mut left) = (Rows::default(), Rows::default());
+    fn scan_hides_expired_values() {
+        let (mut full, mut left) = (MemoryState::default(), MemoryState::default());
         for number in 0..500_u64 {
             let key = Bytes::from(format!("\0{number:03}"));
             let value = Write { key: key.clone(), value: Some("value".into()) };
             let time: u64 = if number % 100 == 99 { 11 } else { 10 };
-            let expires = Write { key: of_value(&key), value: Some(time.to_be_bytes().to_vec().into()) };
+            let expires = Write { key: ttl_row(&key), value: Some(time.to_be_bytes().to_vec().into()) };
             left.apply((time > 10).then(|| value.clone()));
-            all.apply([value, expires]);
+            full.apply([value, expires]);
         }
-        let seen = Unexpired::new(Arc::new(all), 10);
+        let seen = UnexpiredView::new(Arc::new(full), 10);
         for (rows, bytes) in [(0, 9), (1, 0), (2, 1000), (100, 10), (100, 1000)] {
             let scan = |view: &dyn StateView| view.scan(b"\0", Some(b"\x01"), rows, bytes);
             assert_eq!(scan(&seen), scan(&left), "{rows} rows, {bytes} bytes");

@@ -1,56 +1,57 @@
-//! What a timer, or a message that has arrived, waits for: it follows from its row, and from how its place fares.
+//! Determines why a timer or a received message has not run, from its row and the condition of its shard.
 
-use shardloom_protocol::waits::Wait;
+use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::timers::Schedule;
 
-/// What holds for all rows of a workload on a shard that is served.
+/// Conditions that apply to all rows of a workload on a served shard.
 #[derive(Clone, Copy, Debug)]
-pub struct Circumstances {
-    /// Whether the workload is paused.
+pub struct ShardConditions {
     pub is_paused: bool,
     /// Whether the disk of the shard's owner is full.
     pub is_full: bool,
-    /// The cluster's time, if it is known.
+    /// The cluster time, if known.
     pub now: Option<u64>,
 }
 
-/// Where a message stands among those for its key.
+/// A message's status in its key's inbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// It is the oldest, and was not tried yet.
+pub enum InboxStatus {
+    /// The oldest message, not attempted yet.
     First,
-    /// It is the oldest, and its last try has failed.
+    /// The oldest message, whose last attempt failed.
     Failed,
-    /// An older one waits.
+    /// Queued behind an older message.
     Behind,
-    /// It was given up.
-    GivenUp,
+    DeadLetter,
 }
 
-impl Circumstances {
-    /// What a timer waits for.
-    pub fn of_timer(self, schedule: &Schedule) -> Wait {
-        self.first(match (schedule.due, self.now) {
-            (None, _) => Wait::Person,
-            (Some(due), Some(now)) if due > now => Wait::Date,
-            _ => Wait::Turn,
+impl ShardConditions {
+    /// Returns the condition that a timer waits for.
+    pub fn timer_wait(self, schedule: &Schedule) -> WaitReason {
+        self.highest_priority(match (schedule.due, self.now) {
+            (None, _) => WaitReason::Operator,
+            (Some(due), Some(now)) if due > now => WaitReason::DueTime,
+            _ => WaitReason::RunSlot,
         })
     }
 
-    /// What a message waits for.
-    pub fn of_message(self, standing: Standing) -> Wait {
-        self.first(match standing {
-            Standing::GivenUp => Wait::Person,
-            Standing::Failed => Wait::Date,
-            Standing::Behind => Wait::Older,
-            Standing::First => Wait::Turn,
+    /// Returns the condition that a message waits for.
+    pub fn message_wait(self, status: InboxStatus) -> WaitReason {
+        self.highest_priority(match status {
+            InboxStatus::DeadLetter => WaitReason::Operator,
+            InboxStatus::Failed => WaitReason::DueTime,
+            InboxStatus::Behind => WaitReason::OlderMessage,
+            InboxStatus::First => WaitReason::RunSlot,
         })
     }
 
-    fn first(self, own: Wait) -> Wait {
-        let shared =
-            [(self.is_paused, Wait::Person), (self.is_full, Wait::Room), (self.now.is_none(), Wait::Time)];
-        shared.into_iter().filter(|(holds, _)| *holds).map(|(_, wait)| wait).fold(own, Wait::min)
+    fn highest_priority(self, own: WaitReason) -> WaitReason {
+        let shared = [
+            (self.is_paused, WaitReason::Operator),
+            (self.is_full, WaitReason::Capacity),
+            (self.now.is_none(), WaitReason::ClusterTime),
+        ];
+        shared.into_iter().filter(|(holds, _)| *holds).map(|(_, wait)| wait).fold(own, WaitReason::min)
     }
 }
 
@@ -58,15 +59,15 @@ impl Circumstances {
 mod tests {
     use super::*;
 
-    const FINE: Circumstances = Circumstances { is_paused: false, is_full: false, now: Some(10) };
+    const HEALTHY: ShardConditions = ShardConditions { is_paused: false, is_full: false, now: Some(10) };
 
     #[test]
-    fn the_first_reason_that_holds_is_told() {
+    fn reports_highest_priority_reason() {
         let timers = [None, Some(11), Some(10)].map(|due| Schedule { due, ..Schedule::once(0) });
-        let of = |place: Circumstances| timers.map(|timer| place.of_timer(&timer).name());
-        assert_eq!(of(FINE), ["person", "date", "turn"]);
-        assert_eq!(of(Circumstances { is_full: true, ..FINE }), ["person", "date", "room"]);
-        assert_eq!(of(Circumstances { now: None, ..FINE }), ["person", "time", "time"]);
-        assert_eq!(of(Circumstances { is_paused: true, is_full: true, now: None }), ["person"; 3]);
+        let waits = |conditions: ShardConditions| timers.map(|timer| conditions.timer_wait(&timer).name());
+        assert_eq!(waits(HEALTHY), ["person", "date", "turn"]);
+        assert_eq!(waits(ShardConditions { is_full: true, ..HEALTHY }), ["person", "date", "room"]);
+        assert_eq!(waits(ShardConditions { now: None, ..HEALTHY }), ["person", "time", "time"]);
+        assert_eq!(waits(ShardConditions { is_paused: true, is_full: true, now: None }), ["person"; 3]);
     }
 }

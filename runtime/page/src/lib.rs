@@ -1,16 +1,16 @@
-//! The web page of a node, as files in the binary. It knows nothing of the cluster: what the page shows, it asks of the admin API.
+//! The dashboard's files, embedded in the binary. This crate knows nothing about the cluster: the dashboard
+//! gets its data from the admin API.
 //!
-//! To add a file: put it into `files/`, and name it in [`FILES`].
+//! To add a file, put it in `files/` and list it in [`FILES`].
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::Hasher;
 
-/// A file of the page.
+/// A file of the dashboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its name, without a path.
+    /// The file name, without a path.
     pub name: &'static str,
-    /// What is in it.
     pub text: &'static str,
 }
 
@@ -20,10 +20,9 @@ macro_rules! files {
     };
 }
 
-/// What `/` answers.
-pub const FIRST: &str = "index.html";
+/// The file served at `/`.
+pub const INDEX: &str = "index.html";
 
-/// All files.
 pub const FILES: &[File] = files![
     "actions.js",
     "api.js",
@@ -60,15 +59,13 @@ pub const FILES: &[File] = files![
     "workloads-view.js",
 ];
 
-/// The file of this name.
 pub fn file(name: &str) -> Option<&'static File> {
     FILES.iter().find(|file| file.name == name)
 }
 
 impl File {
-    /// Its media type.
     pub fn media_type(&self) -> &'static str {
-        match self.name.rsplit_once('.').map(|(_, ending)| ending) {
+        match self.name.rsplit_once('.').map(|(_, extension)| extension) {
             Some("css") => "text/css; charset=utf-8",
             Some("html") => "text/html; charset=utf-8",
             Some("js") => "text/javascript; charset=utf-8",
@@ -77,8 +74,8 @@ impl File {
         }
     }
 
-    /// Tells this text from that of another build: an entity tag, in its quotes.
-    pub fn tag(&self) -> String {
+    /// Returns a quoted ETag, which distinguishes this content from that of other builds.
+    pub fn etag(&self) -> String {
         let mut hasher = DefaultHasher::new();
         hasher.write(self.text.as_bytes());
         format!("\"{:016x}\"", hasher.finish())
@@ -92,15 +89,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_of_the_directory_is_in_the_binary() {
+    fn all_files_are_embedded() {
         let directory = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/files")).unwrap();
-        let there: BTreeSet<String> =
+        let on_disk: BTreeSet<String> =
             directory.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        assert_eq!(there, FILES.iter().map(|file| file.name.to_owned()).collect());
+        assert_eq!(on_disk, FILES.iter().map(|file| file.name.to_owned()).collect());
     }
 
     #[test]
-    fn what_a_file_names_is_there() {
+    fn referenced_files_exist() {
         for file in FILES {
             let quoted = file.text.split(['"', '\'']);
             let named = quoted.filter_map(|text| text.strip_prefix("/page/").or(text.strip_prefix("./")));
@@ -111,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn no_script_or_style_is_too_long_or_sets_markup() {
+    fn files_are_short_and_markup_safe() {
         for File { name, text } in FILES {
             assert!(text.lines().count() <= 500, "{name} holds more than one idea");
             for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
@@ -121,8 +118,8 @@ mod tests {
     }
 
     #[test]
-    fn another_text_has_another_tag() {
-        let [one, other] = ["a", "b"].map(|text| File { name: "x.js", text }.tag());
+    fn etag_depends_on_content() {
+        let [one, other] = ["a", "b"].map(|text| File { name: "x.js", text }.etag());
         assert!(one != other && one.starts_with('"') && one.ends_with('"'));
     }
 }

@@ -1,23 +1,24 @@
-//! Who may call a workload, how often, for how long and by which names: said at its deploy, and held by the node that a client calls.
+//! Admission settings: who may call a workload, how often, for how long and under which hostnames. They are
+//! set at deploy, and enforced by the node that receives the call.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of an issuer's address with its audience.
+/// Maximum size of an issuer's URL and audience.
 const ISSUER_BYTES_MAX: usize = 2_000;
-/// Bytes of a host's name, as the domain name system has it.
+/// Maximum size of a DNS hostname.
 const HOST_BYTES_MAX: usize = 253;
-/// Bytes of a bound on keys, as it is written.
+/// Maximum size of a key limit in text form.
 const KEY_LIMIT_BYTES_MAX: usize = 1_000;
 
-/// The name of a host, without a port, in lower case.
+/// A lower-case hostname without a port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct HostName(String);
 
-/// What was written names no host.
+/// The text is not a valid hostname.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid hostname; use a name without a scheme, port or path, such as shop.example")]
 pub struct HostNameError(String);
@@ -29,7 +30,7 @@ impl FromStr for HostName {
         let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         let is_part = |part: &str| !part.is_empty() && part.chars().all(plain);
-        // Numbers at the end are an address, and all workloads are there.
+        // A name that ends in a digit is taken for an IP address, which serves all workloads.
         let is_name = name.split('.').all(is_part) && !name.ends_with(|c: char| c.is_ascii_digit());
         if name.len() > HOST_BYTES_MAX || !is_name {
             return Err(HostNameError(text.to_owned()));
@@ -39,7 +40,6 @@ impl FromStr for HostName {
 }
 
 impl HostName {
-    /// It as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -65,72 +65,71 @@ impl TryFrom<String> for HostName {
     }
 }
 
-/// Who may call a workload. Written `open`, `token`, `jwt:ISSUER` or `jwt:ISSUER#AUDIENCE`.
+/// A workload's authentication mode. Written `open`, `token`, `jwt:ISSUER` or `jwt:ISSUER#AUDIENCE`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub enum Callers {
-    /// Everybody who reaches a node.
+pub enum AuthMode {
+    /// Any client that can reach a node.
     #[default]
     Open,
-    /// Who has a token of the cluster, of whatever role.
+    /// Any holder of a cluster token, regardless of its role.
     Token,
-    /// Who has a JSON Web Token of this issuer.
+    /// Any holder of a JSON Web Token from this issuer.
     Jwt {
-        /// Its address, from which OpenID Connect leads to its keys.
+        /// The issuer's URL, from which OpenID Connect discovery finds its keys.
         issuer: String,
-        /// Whom the token must be for; the workload's name where there is none.
+        /// The required audience. Defaults to the workload's name.
         audience: Option<String>,
     },
 }
 
-impl Callers {
-    /// Whether they are those of a deploy which says nothing.
+impl AuthMode {
     pub fn is_default(&self) -> bool {
-        *self == Callers::default()
+        *self == AuthMode::default()
     }
 }
 
-/// What was written names no callers.
+/// The text is not a valid authentication mode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CallersError {
-    /// It is of no known form.
+pub enum AuthModeError {
+    /// The format is not recognized.
     #[error("{0:?} is not an authentication mode; use open, token, or jwt:ISSUER with the issuer's URL")]
     Unknown(String),
-    /// The keys of such an issuer could be exchanged on the way.
+    /// The issuer's keys could be tampered with in transit.
     #[error("the issuer {0:?} must begin with https:// (http:// is only allowed for localhost)")]
     Insecure(String),
 }
 
-impl FromStr for Callers {
-    type Err = CallersError;
+impl FromStr for AuthMode {
+    type Err = AuthModeError;
 
-    fn from_str(text: &str) -> Result<Callers, CallersError> {
+    fn from_str(text: &str) -> Result<AuthMode, AuthModeError> {
         let text = text.trim();
-        let Some(place) = text.strip_prefix("jwt:") else {
+        let Some(issuer_and_audience) = text.strip_prefix("jwt:") else {
             return match text {
-                "open" => Ok(Callers::Open),
-                "token" => Ok(Callers::Token),
-                _ => Err(CallersError::Unknown(text.to_owned())),
+                "open" => Ok(AuthMode::Open),
+                "token" => Ok(AuthMode::Token),
+                _ => Err(AuthModeError::Unknown(text.to_owned())),
             };
         };
-        // An issuer has neither query nor fragment, by OpenID Connect.
-        let (issuer, audience) = match place.split_once('#') {
+        // OpenID Connect forbids a query or fragment in an issuer.
+        let (issuer, audience) = match issuer_and_audience.split_once('#') {
             Some((issuer, audience)) => (issuer, Some(audience.to_owned())),
-            None => (place, None),
+            None => (issuer_and_audience, None),
         };
         let is_plain = |c: char| c.is_ascii_graphic() && !matches!(c, '?' | '"' | '<' | '>' | '\\');
-        let fits = place.len() <= ISSUER_BYTES_MAX && issuer.chars().all(is_plain);
+        let fits = issuer_and_audience.len() <= ISSUER_BYTES_MAX && issuer.chars().all(is_plain);
         if !fits || audience.as_ref().is_some_and(String::is_empty) {
-            return Err(CallersError::Unknown(text.to_owned()));
+            return Err(AuthModeError::Unknown(text.to_owned()));
         }
         if !is_secure(issuer) {
-            return Err(CallersError::Insecure(issuer.to_owned()));
+            return Err(AuthModeError::Insecure(issuer.to_owned()));
         }
-        Ok(Callers::Jwt { issuer: issuer.to_owned(), audience })
+        Ok(AuthMode::Jwt { issuer: issuer.to_owned(), audience })
     }
 }
 
-/// Whether nobody on the way can change what the issuer says.
+/// Whether the issuer's responses are safe from tampering in transit.
 fn is_secure(issuer: &str) -> bool {
     let host_of = |rest: &str| {
         let authority = rest.split('/').next().unwrap_or_default();
@@ -146,57 +145,57 @@ fn is_secure(issuer: &str) -> bool {
     }
 }
 
-impl fmt::Display for Callers {
+impl fmt::Display for AuthMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Callers::Open => f.write_str("open"),
-            Callers::Token => f.write_str("token"),
-            Callers::Jwt { issuer, audience: None } => write!(f, "jwt:{issuer}"),
-            Callers::Jwt { issuer, audience: Some(audience) } => write!(f, "jwt:{issuer}#{audience}"),
+            AuthMode::Open => f.write_str("open"),
+            AuthMode::Token => f.write_str("token"),
+            AuthMode::Jwt { issuer, audience: None } => write!(f, "jwt:{issuer}"),
+            AuthMode::Jwt { issuer, audience: Some(audience) } => write!(f, "jwt:{issuer}#{audience}"),
         }
     }
 }
 
-impl From<Callers> for String {
-    fn from(callers: Callers) -> String {
-        callers.to_string()
+impl From<AuthMode> for String {
+    fn from(mode: AuthMode) -> String {
+        mode.to_string()
     }
 }
 
-impl TryFrom<String> for Callers {
-    type Error = CallersError;
+impl TryFrom<String> for AuthMode {
+    type Error = AuthModeError;
 
-    fn try_from(text: String) -> Result<Callers, CallersError> {
+    fn try_from(text: String) -> Result<AuthMode, AuthModeError> {
         text.parse()
     }
 }
 
-/// A bound on the calls for all keys that begin alike. Written `KEYS=N/s`, `KEYS=N/min`, or `KEYS=N` for calls at once.
+/// A limit on the calls to all keys with a common prefix. Written `KEYS=N/s`, `KEYS=N/min`, or `KEYS=N` for
+/// concurrent calls.
 ///
-/// `KEYS` is how they begin; nothing stands for all keys. A `*` stands for any text up to the character behind it, or to the key's end: each such text
-/// has a bound of its own. So `*/=100/s` is a hundred calls a second for each tenant, where keys are `TENANT/...`.
+/// `KEYS` is the prefix, and an empty prefix matches all keys. A `*` matches any text up to the character
+/// that follows it, or up to the end of the key. Each distinct match is limited separately. For example, with
+/// keys of the form `TENANT/...`, `*/=100/s` allows each tenant 100 calls per second.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct KeyLimit {
     begin: String,
-    /// Whether a `*` follows, and up to which character it goes.
+    /// `Some` if the prefix is followed by `*`. The inner value is the wildcard's terminator.
     each: Option<Option<char>>,
-    /// What is counted, and how far.
-    pub most: Most,
+    /// The limit and its unit.
+    pub most: CallLimit,
 }
 
-/// How many calls there may be.
+/// A limit on the rate or concurrency of calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Most {
-    /// So many in a second.
+pub enum CallLimit {
     PerSecond(u32),
-    /// So many in a minute.
     PerMinute(u32),
-    /// So many under way at one moment.
-    AtOnce(u32),
+    /// Concurrent calls.
+    Concurrent(u32),
 }
 
-/// What was written is no bound on keys.
+/// The text is not a valid key limit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a valid key limit; use PREFIX=LIMIT, such as tenant-a/=100/s, */=600/min or *=8 \
@@ -205,7 +204,8 @@ pub enum Most {
 pub struct KeyLimitError(String);
 
 impl KeyLimit {
-    /// The part of a key that it has in common with all others that count together; none where the bound is for other keys.
+    /// Returns the prefix that `key` shares with all keys that are counted together with it, or `None` if the
+    /// limit does not apply to it.
     pub fn group<'a>(&self, key: &'a str) -> Option<&'a str> {
         let rest = key.strip_prefix(self.begin.as_str())?;
         let own = match self.each {
@@ -222,31 +222,31 @@ impl FromStr for KeyLimit {
 
     fn from_str(text: &str) -> Result<KeyLimit, KeyLimitError> {
         let error = || KeyLimitError(text.to_owned());
-        // A key may hold an equal sign.
-        let (keys, most) = text.rsplit_once('=').ok_or_else(error)?;
-        let most = most.trim();
+        // A key may contain an equals sign.
+        let (keys, limit) = text.rsplit_once('=').ok_or_else(error)?;
+        let limit = limit.trim();
         let number = |text: &str| text.trim().parse().ok().filter(|number| *number > 0).ok_or_else(error);
-        let most = match most.split_once('/') {
-            None => Most::AtOnce(number(most)?),
-            Some((count, "s")) => Most::PerSecond(number(count)?),
-            Some((count, "min")) => Most::PerMinute(number(count)?),
+        let limit = match limit.split_once('/') {
+            None => CallLimit::Concurrent(number(limit)?),
+            Some((count, "s")) => CallLimit::PerSecond(number(count)?),
+            Some((count, "min")) => CallLimit::PerMinute(number(count)?),
             Some(_) => return Err(error()),
         };
-        let (begin, each) = match keys.split_once('*') {
+        let (prefix, wildcard) = match keys.split_once('*') {
             None => (keys, None),
-            Some((begin, end)) => {
+            Some((prefix, end)) => {
                 let mut ends = end.chars();
-                let each = ends.next();
-                if ends.next().is_some() || each == Some('*') {
+                let wildcard = ends.next();
+                if ends.next().is_some() || wildcard == Some('*') {
                     return Err(error());
                 }
-                (begin, Some(each))
+                (prefix, Some(wildcard))
             }
         };
         if text.len() > KEY_LIMIT_BYTES_MAX {
             return Err(error());
         }
-        Ok(KeyLimit { begin: begin.to_owned(), each, most })
+        Ok(KeyLimit { begin: prefix.to_owned(), each: wildcard, most: limit })
     }
 }
 
@@ -259,9 +259,9 @@ impl fmt::Display for KeyLimit {
             Some(Some(end)) => write!(f, "*{end}")?,
         }
         match self.most {
-            Most::PerSecond(count) => write!(f, "={count}/s"),
-            Most::PerMinute(count) => write!(f, "={count}/min"),
-            Most::AtOnce(count) => write!(f, "={count}"),
+            CallLimit::PerSecond(count) => write!(f, "={count}/s"),
+            CallLimit::PerMinute(count) => write!(f, "={count}/min"),
+            CallLimit::Concurrent(count) => write!(f, "={count}"),
         }
     }
 }
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_begin_alike_count_together() {
+    fn keys_are_grouped_by_prefix() {
         assert_eq!(group("a/=1/s", "a/1"), Some("a/"));
         assert_eq!(group("a/=1/s", "b/1"), None);
         assert_eq!(group("=1/s", "anything"), Some(""));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_comes_back_and_nonsense_is_refused() {
+    fn round_trips_and_rejects_invalid_text() {
         for text in ["a/=100/s", "*/=600/min", "*=8", "=5000/s", "t:*:=1"] {
             assert_eq!(text.parse::<KeyLimit>().unwrap().to_string(), text);
         }
@@ -309,16 +309,16 @@ mod tests {
             assert!(text.parse::<KeyLimit>().is_err(), "{text:?}");
         }
         for text in ["open", "token", "jwt:https://a.example/realm", "jwt:https://a.example#shop"] {
-            assert_eq!(text.parse::<Callers>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<AuthMode>().unwrap().to_string(), text);
         }
         for text in ["", "all", "jwt:", "jwt:a.example", "jwt:https://", "jwt:https://a#", "jwt:https://a?b"]
         {
-            assert!(text.parse::<Callers>().is_err(), "{text:?}");
+            assert!(text.parse::<AuthMode>().is_err(), "{text:?}");
         }
     }
 
     #[test]
-    fn a_host_has_a_name_and_nothing_else() {
+    fn hostname_must_be_bare() {
         assert_eq!("Shop.Example.".parse::<HostName>().unwrap().as_str(), "shop.example");
         for text in ["", "a b", "https://a", "a:80", "a/b", "10.0.0.1", "::1", "a..b", "*.a"] {
             assert!(text.parse::<HostName>().is_err(), "{text:?}");
@@ -326,8 +326,8 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_an_issuer_come_by_tls_but_for_this_machine() {
-        let insecure = |text: &str| matches!(text.parse::<Callers>(), Err(CallersError::Insecure(_)));
+    fn issuer_requires_tls_except_localhost() {
+        let insecure = |text: &str| matches!(text.parse::<AuthMode>(), Err(AuthModeError::Insecure(_)));
         assert!(insecure("jwt:http://a.example") && insecure("jwt:http://localhost.a.example"));
         assert!(!insecure("jwt:http://localhost:8080/realm") && !insecure("jwt:http://[::1]:8080"));
     }

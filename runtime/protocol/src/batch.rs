@@ -1,4 +1,4 @@
-//! The writes of one call, as they stand in a shard's log.
+//! The encoding of one call's writes in a shard's log.
 //!
 //! ```text
 //!  0     1         2       3              19            27
@@ -8,9 +8,9 @@
 //! change:  key bytes u16 | value bytes u32, or 2^32 - 1 for a removal | key | value
 //! ```
 //!
-//! Integers are little-endian; the reply is there if bit 0 of the flags is set, and no other bit may be. *Growth* is by how many bytes the
-//! batch makes the workload's state on this shard larger: whoever writes knows what was there before, so that nobody who applies the batch has to
-//! look.
+//! Integers are little-endian. The reply is present if bit 0 of the flags is set, and all other bits must
+//! be 0. *Growth* is the number of bytes that the batch adds to the workload's state on this shard. The
+//! writer knows the previous values, so replicas need not read them when they apply the batch.
 
 use std::ops::Range;
 
@@ -20,21 +20,21 @@ const MAGIC: u8 = b'W';
 const VERSION: u8 = 1;
 const FLAG_REPLY: u8 = 1;
 const HEADER_BYTES: usize = 27;
-/// The bytes of a change before its key.
+/// The size of a change's header, which precedes its key.
 const CHANGE_HEADER_BYTES: usize = 6;
-/// In the place of a value's length: the key is removed.
+/// The value length that marks a removal.
 const REMOVED: u32 = u32::MAX;
 
-/// Keys of a workload's state that begin with one of these bytes are the server's own: what it keeps for
-/// idempotency keys and timers. Those of guests begin with others.
-pub const OWN_KEYS: Range<u8> = 0x02..0x10;
-/// Bytes that a removal may leave under such keys on a disk that is full: enough for a short reply.
-const OWN_BYTES_MAX: usize = 1 << 10;
+/// The first bytes of the server's internal rows, such as idempotency records and timers. Guests' keys start
+/// with other bytes.
+pub const INTERNAL_KEYS: Range<u8> = 0x02..0x10;
+/// Maximum bytes of internal rows that a removal may write when the disk is full: enough for a short reply.
+const INTERNAL_BYTES_MAX: usize = 1 << 10;
 
-/// The longest name of a workload, in bytes: its length is one byte here and in the keys of the state.
+/// Maximum size of a workload name. Its length is encoded in one byte, both here and in state keys.
 pub const WORKLOAD_BYTES_MAX: usize = u8::MAX as usize;
 
-/// What a client's idempotency key will add to a batch. There is no such thing in this version: the place is kept.
+/// Reserved for idempotency data in a batch. This version has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Idempotency {}
 
@@ -43,20 +43,20 @@ pub enum Idempotency {}
 pub struct Change {
     /// The key within the workload's state.
     pub key: Bytes,
-    /// Its new value; none to remove it.
+    /// The new value, or `None` to remove the key.
     pub value: Option<Bytes>,
 }
 
-/// The writes of one call: all of them happen, or none.
+/// The writes of one call, which are applied atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteBatch {
-    /// The id of the call's request.
+    /// The call's request ID.
     pub request: u128,
     /// The workload whose state changes.
     pub workload: String,
     /// The changes, in order.
     pub changes: Vec<Change>,
-    /// What the caller was answered, opaque here: a retry by request id gets it again.
+    /// The reply to the caller, as opaque bytes. A retry with the same request ID gets it again.
     pub reply: Option<Bytes>,
     /// Reserved.
     pub idempotency: Option<Idempotency>,
@@ -65,36 +65,34 @@ pub struct WriteBatch {
 /// A batch as it is read back from a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedBatch {
-    /// The batch.
     pub batch: WriteBatch,
-    /// By how many bytes, keys and values, it made the workload's state larger.
+    /// The bytes of keys and values that the batch added to the workload's state.
     pub growth: i64,
 }
 
-/// The bytes are no batch.
+/// An error in encoding or decoding a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// Too short, too long, another magic number, or something in it that cannot be.
+    /// The length, the magic number or a field is invalid.
     #[error("malformed write batch")]
     Malformed,
     /// Written by a newer build.
     #[error("the batch has format {found}, but this node supports up to {VERSION}; upgrade this node")]
     NewerVersion {
-        /// Its version.
+        /// The batch's format version.
         found: u8,
     },
-    /// A length does not fit its place.
+    /// A length does not fit in its field.
     #[error("{what} of {bytes} bytes is too large for a write batch")]
     TooLong {
-        /// What is too long.
+        /// The item that is too long.
         what: &'static str,
-        /// How long it is.
         bytes: usize,
     },
 }
 
 impl WriteBatch {
-    /// How many bytes [`WriteBatch::encode`] makes of it.
+    /// Returns the size of the output of [`WriteBatch::encode`].
     pub fn encoded_bytes(&self) -> usize {
         let change = |change: &Change| {
             CHANGE_HEADER_BYTES + change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
@@ -103,24 +101,21 @@ impl WriteBatch {
         HEADER_BYTES + 1 + self.workload.len() + reply + 4 + self.changes.iter().map(change).sum::<usize>()
     }
 
-    /// Whether the state takes less room with the batch than without, by which it grows so much: it gets
-    /// smaller, or the guest only removes. What is kept for the call's idempotency key may come with that.
-    pub fn frees(&self, growth: i64) -> bool {
-        let (own, guests): (Vec<&Change>, _) = self
+    /// Whether the batch frees space: its `growth` is negative, or the guest only removes rows. Such a
+    /// removal may also write the call's idempotency record.
+    pub fn frees_space(&self, growth: i64) -> bool {
+        let (internal, guests): (Vec<&Change>, _) = self
             .changes
             .iter()
-            .partition(|change| change.key.first().is_some_and(|byte| OWN_KEYS.contains(byte)));
-        let own_bytes: usize = own.iter().filter_map(|change| change.value.as_ref()).map(Bytes::len).sum();
+            .partition(|change| change.key.first().is_some_and(|byte| INTERNAL_KEYS.contains(byte)));
+        let internal_bytes: usize =
+            internal.iter().filter_map(|change| change.value.as_ref()).map(Bytes::len).sum();
         let removes = |changes: &[&Change]| changes.iter().all(|change| change.value.is_none());
-        let own_bytes_max = if guests.is_empty() { 0 } else { OWN_BYTES_MAX };
-        growth < 0 || (!self.changes.is_empty() && removes(&guests) && own_bytes <= own_bytes_max)
+        let internal_bytes_max = if guests.is_empty() { 0 } else { INTERNAL_BYTES_MAX };
+        growth < 0 || (!self.changes.is_empty() && removes(&guests) && internal_bytes <= internal_bytes_max)
     }
 
-    /// Writes the batch.
-    ///
-    /// # Errors
-    ///
-    /// A length does not fit its place.
+    /// Encodes the batch. Fails if a length does not fit in its field.
     pub fn encode(&self, growth: i64) -> Result<Bytes, BatchError> {
         let mut out = BytesMut::with_capacity(self.encoded_bytes());
         out.put_slice(&[MAGIC, VERSION, if self.reply.is_some() { FLAG_REPLY } else { 0 }]);
@@ -161,22 +156,18 @@ fn too_long<E>(what: &'static str, of: &(impl AsRef<[u8]> + ?Sized)) -> impl FnO
 }
 
 impl LoggedBatch {
-    /// Whether the state takes less room with the batch than without: it makes it smaller, or sets nothing.
-    pub fn frees(&self) -> bool {
-        self.batch.frees(self.growth)
+    /// Whether the batch frees space. See [`WriteBatch::frees_space`].
+    pub fn frees_space(&self) -> bool {
+        self.batch.frees_space(self.growth)
     }
 
-    /// By how many bytes a batch makes the state smaller, by its header alone.
+    /// Returns the number of bytes by which an encoded batch shrinks the state, reading only its header.
     pub fn freed_bytes(bytes: &[u8]) -> u64 {
         let growth = bytes.get(..HEADER_BYTES).and_then(<[u8]>::last_chunk);
         growth.map_or(0, |growth| i64::from_le_bytes(*growth).min(0).unsigned_abs())
     }
 
-    /// Reads a batch; keys, values and reply are slices of `bytes`.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are no batch.
+    /// Decodes a batch. Keys, values and the reply are slices of `bytes`.
     pub fn decode(mut bytes: Bytes) -> Result<LoggedBatch, BatchError> {
         match bytes.first_chunk::<2>() {
             Some(&[MAGIC, version]) if version > VERSION => {
@@ -248,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_pinned_byte_by_byte_and_reads_back() {
+    fn batch_format_is_stable() {
         let bytes = batch().encode(-3).unwrap();
         let expected = [
             &b"W\x01\x01\x02\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xfd\xff\xff\xff\xff\xff\xff\xff"[..],
@@ -262,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_slices_of_what_was_read() {
+    fn decode_does_not_copy_values() {
         let bytes = batch().encode(0).unwrap();
         let range = bytes.as_ptr_range();
         let read = LoggedBatch::decode(bytes).unwrap();
@@ -271,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_a_newer_version_are_refused() {
+    fn rejects_truncation_and_newer_version() {
         let bytes = batch().encode(9).unwrap();
         for cut in 0..bytes.len() {
             assert_eq!(LoggedBatch::decode(bytes.slice(..cut)), Err(BatchError::Malformed), "cut at {cut}");
@@ -285,20 +276,22 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_frees_room_whatever_is_kept_of_its_reply() {
-        let of = |changes: Vec<Change>| WriteBatch { changes, ..batch() };
+    fn removal_with_small_reply_frees_space() {
+        let batch_of = |changes: Vec<Change>| WriteBatch { changes, ..batch() };
         let (removed, set) = (change(b"\0a", None), change(b"\0a", Some(b"1")));
         let reply = |bytes| Change { key: Bytes::from_static(b"\x02k"), value: Some(vec![0; bytes].into()) };
-        assert!(of(vec![removed.clone()]).frees(0) && of(vec![set.clone()]).frees(-1));
-        assert!(of(vec![removed.clone(), reply(100)]).frees(150));
-        assert!(!of(vec![removed.clone(), reply(20_000)]).frees(20_050));
-        assert!(!of(vec![removed, set, reply(100)]).frees(150));
-        assert!(of(vec![change(b"\x02k", None)]).frees(0), "as where deleted state goes");
-        assert!(!of(vec![reply(100)]).frees(150) && !of(Vec::new()).frees(0));
+        assert!(
+            batch_of(vec![removed.clone()]).frees_space(0) && batch_of(vec![set.clone()]).frees_space(-1)
+        );
+        assert!(batch_of(vec![removed.clone(), reply(100)]).frees_space(150));
+        assert!(!batch_of(vec![removed.clone(), reply(20_000)]).frees_space(20_050));
+        assert!(!batch_of(vec![removed, set, reply(100)]).frees_space(150));
+        assert!(batch_of(vec![change(b"\x02k", None)]).frees_space(0), "as where deleted state goes");
+        assert!(!batch_of(vec![reply(100)]).frees_space(150) && !batch_of(Vec::new()).frees_space(0));
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn rejects_oversized_workload_name() {
         let long = WriteBatch { workload: "w".repeat(256), ..batch() };
         assert_eq!(long.encode(0), Err(BatchError::TooLong { what: "a workload's name", bytes: 256 }));
     }

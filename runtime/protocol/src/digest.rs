@@ -1,15 +1,15 @@
-//! Names of components: the sha256 of their bytes.
+//! Components are identified by the SHA-256 of their bytes.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The sha256 of a component; reads as 64 hexadecimal digits, travels as 32 bytes.
+/// The SHA-256 of a component: 64 hexadecimal digits in text, 32 bytes on the wire.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub [u8; 32]);
 
-/// The text is not the 64 hexadecimal digits of a sha256.
+/// The text is not a SHA-256 digest of 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a SHA-256 digest; expected 64 hexadecimal digits")]
 pub struct ParseDigestError {
@@ -32,14 +32,14 @@ impl FromStr for Digest {
     type Err = ParseDigestError;
 
     fn from_str(text: &str) -> Result<Self, ParseDigestError> {
-        let refused = || ParseDigestError { text: text.chars().take(80).collect() };
+        let error = || ParseDigestError { text: text.chars().take(80).collect() };
         if text.len() != 64 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(refused());
+            return Err(error());
         }
         let mut bytes = [0; 32];
         for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            let pair = std::str::from_utf8(pair).map_err(|_| refused())?;
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| refused())?;
+            let pair = std::str::from_utf8(pair).map_err(|_| error())?;
+            *byte = u8::from_str_radix(pair, 16).map_err(|_| error())?;
         }
         Ok(Digest(bytes))
     }
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_reads_as_64_hex_digits_and_back() {
+    fn digest_round_trips_as_hex() {
         let digest = Digest([0xa5; 32]);
         assert_eq!(digest.to_string(), "a5".repeat(32));
         assert_eq!("a5".repeat(32).parse(), Ok(digest));

@@ -1,40 +1,35 @@
-//! What a workload may reach beyond its own state: said at its deploy, and nothing by default.
+//! Grants: the permissions of a workload to access anything beyond its own state. They are set at deploy, and
+//! there are none by default.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a host's name, as the domain name system has it.
+/// Maximum size of a DNS hostname.
 const HOST_BYTES_MAX: usize = 253;
 
-/// Bytes of a workload's name.
+/// Maximum size of a workload name.
 const WORKLOAD_BYTES_MAX: usize = 255;
 
 /// One grant. Written `http:HOST`, `http:HOST:PORT`, `call:WORKLOAD` or `ask:WORKLOAD`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Grant {
-    /// Requests by HTTP, with or without TLS, to one host.
+    /// HTTP or HTTPS requests to one host.
     Http {
-        /// Its name, in lower case, or its address; an IPv6 address without brackets.
+        /// The lower-case hostname or IP address. An IPv6 address has no brackets.
         host: String,
-        /// One port; any where none is named.
+        /// The allowed port, or `None` for any.
         port: Option<u16>,
     },
     /// Messages to the keys of another workload.
-    Call {
-        /// Its name.
-        workload: String,
-    },
-    /// Questions to the keys of another workload. Of level 9.
-    Ask {
-        /// Its name.
-        workload: String,
-    },
+    Call { workload: String },
+    /// Queries to the keys of another workload. Since format level 9.
+    Ask { workload: String },
 }
 
-/// What was written is no grant.
+/// The text is not a valid grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a valid grant; use http:HOST or http:HOST:PORT with a single hostname, call:WORKLOAD \
@@ -43,25 +38,25 @@ pub enum Grant {
 pub struct GrantError(String);
 
 impl Grant {
-    /// Whether it lets a request go to that port of that host.
+    /// Whether the grant allows a request to this host and port.
     pub fn allows_http(&self, host: &str, port: u16) -> bool {
         let Grant::Http { host: granted, port: only } = self else { return false };
-        bare(host).eq_ignore_ascii_case(granted) && only.is_none_or(|only| only == port)
+        strip_host(host).eq_ignore_ascii_case(granted) && only.is_none_or(|only| only == port)
     }
 
-    /// Whether it lets messages go to that workload.
+    /// Whether the grant allows messages to the workload `to`.
     pub fn allows_messages(&self, to: &str) -> bool {
         matches!(self, Grant::Call { workload } if workload == to)
     }
 
-    /// Whether it lets questions go to that workload.
-    pub fn allows_questions(&self, to: &str) -> bool {
+    /// Whether the grant allows queries to the workload `to`.
+    pub fn allows_queries(&self, to: &str) -> bool {
         matches!(self, Grant::Ask { workload } if workload == to)
     }
 }
 
-/// A host without the brackets of an IPv6 address and the dot at the end of a whole name.
-pub fn bare(host: &str) -> &str {
+/// Strips the brackets of an IPv6 address, and the trailing dot of a fully qualified name.
+pub fn strip_host(host: &str) -> &str {
     let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     inner.unwrap_or(host).trim_end_matches('.')
 }
@@ -78,15 +73,15 @@ impl FromStr for Grant {
         if let Some(workload) = text.strip_prefix("ask:") {
             return named(workload).map(|workload| Grant::Ask { workload }).ok_or_else(error);
         }
-        let place = text.strip_prefix("http:").ok_or_else(error)?;
-        let (host, port) = match place.rsplit_once(':') {
-            // The colons of a bare IPv6 address are not a port's.
+        let authority = text.strip_prefix("http:").ok_or_else(error)?;
+        let (host, port) = match authority.rsplit_once(':') {
+            // The colons in an IPv6 address without brackets do not introduce a port.
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
                 (host, Some(port.parse().ok().filter(|port| *port > 0).ok_or_else(error)?))
             }
-            _ => (place, None),
+            _ => (authority, None),
         };
-        let host = bare(host).to_ascii_lowercase();
+        let host = strip_host(host).to_ascii_lowercase();
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':');
         if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(plain) {
             return Err(error());
@@ -134,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_is_for_its_host_alone() {
+    fn grant_matches_only_its_host() {
         assert!(allows("http:example.com", "Example.COM", 443));
         assert!(allows("http:example.com", "example.com.", 8080));
         assert!(!allows("http:example.com", "www.example.com", 80));
@@ -145,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_comes_back_and_nonsense_is_refused() {
+    fn round_trips_and_rejects_invalid_text() {
         for text in [
             "http:example.com",
             "http:example.com:443",

@@ -1,45 +1,46 @@
-//! Where in an HTTP request its key is: what a workload of wasi:http says at its deploy.
+//! The source of an HTTP request's key, which a wasi:http workload specifies at deploy.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Segments of a path that are counted at most: paths are no longer than that.
+/// Maximum index of a path segment. Paths have no more segments than this.
 const SEGMENT_MAX: u16 = 1_000;
 
-/// Bytes of what names a part at most: names of headers are shorter.
+/// Maximum size of a key source in text form. Header names are shorter than this.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// What is written behind a part that a request may lack.
+/// The suffix for a key source that a request may omit.
 const OR_RANDOM: &str = ",random";
 
-/// What is written behind a part that the component gives its callers.
+/// The suffix for a key source whose value the component issues to its callers.
 const FROM_RESPONSE: &str = ",from-response";
 
-/// The part of a request that picks its shard. Written `path:N`, `header:NAME`, `query:NAME`, `cookie:NAME` or `whole-path`; the
-/// middle three with `,random` behind them where a request may lack it, a header or cookie also with `,from-response`.
+/// The part of a request that determines its shard. Written `path:N`, `header:NAME`, `query:NAME`,
+/// `cookie:NAME` or `whole-path`. A header, query parameter or cookie that a request may omit takes the
+/// suffix `,random`. A header or cookie can instead take `,from-response`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum KeyFrom {
-    /// That segment of the path behind the workload's name, from 1.
+    /// A path segment after the workload's name, counted from 1.
     Path(u16),
-    /// The value of that header; its name is in lower case.
+    /// The value of a header. The name is in lower case.
     Header(String),
-    /// The value of that parameter of the query.
+    /// The value of a query parameter.
     Query(String),
-    /// The value of that cookie.
+    /// The value of a cookie.
     Cookie(String),
-    /// The path behind the workload's name.
+    /// The path after the workload's name.
     WholePath,
-    /// That header, parameter or cookie; a request that has none goes to some shard, each time another.
+    /// A header, query parameter or cookie. A request without it goes to a random shard.
     OrRandom(Box<KeyFrom>),
-    /// That header or cookie, whose value the component chooses. A request that has none gets a key, and from then on the value
-    /// carries it.
+    /// A header or cookie whose value the component chooses. A request without it is assigned a key, which
+    /// the value carries from then on.
     FromResponse(Box<KeyFrom>),
 }
 
-/// What was written names no part of a request.
+/// The text is not a valid key source.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a valid key source; use path:1, header:NAME, query:NAME, cookie:NAME or whole-path \
@@ -48,7 +49,7 @@ pub enum KeyFrom {
 pub struct KeyFromError(String);
 
 impl KeyFrom {
-    /// The part that the keys of requests are from which have one, whatever becomes of the others.
+    /// Returns the key source without its `,random` fallback.
     pub fn part(&self) -> &KeyFrom {
         match self {
             KeyFrom::OrRandom(part) => part,
@@ -73,7 +74,7 @@ impl FromStr for KeyFrom {
                 Ok(part @ (KeyFrom::Header(_) | KeyFrom::Query(_) | KeyFrom::Cookie(_))) => {
                     Ok(KeyFrom::OrRandom(Box::new(part)))
                 }
-                // A path is always there.
+                // Every request has a path.
                 _ => Err(error()),
             };
         }
@@ -82,7 +83,7 @@ impl FromStr for KeyFrom {
                 Ok(part @ (KeyFrom::Header(_) | KeyFrom::Cookie(_))) => {
                     Ok(KeyFrom::FromResponse(Box::new(part)))
                 }
-                // A response has no other part that its callers send again.
+                // Callers send back no other part of a response.
                 _ => Err(error()),
             };
         }
@@ -103,7 +104,7 @@ impl FromStr for KeyFrom {
     }
 }
 
-/// Whether the name of a header may have this character (RFC 9110, section 5.6.2).
+/// Whether a header name may contain this character (RFC 9110, section 5.6.2).
 fn is_token(c: char) -> bool {
     c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c)
 }
@@ -141,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_comes_back_and_nonsense_is_refused() {
+    fn round_trips_and_rejects_invalid_text() {
         for text in ["path:1", "path:12", "header:x-tenant", "query:id", "cookie:session", "whole-path"] {
             assert_eq!(text.parse::<KeyFrom>().unwrap().to_string(), text);
         }

@@ -1,4 +1,4 @@
-//! Questions, feeds and sockets between nodes. All of it is of level 9 of formats.
+//! Peer messages for queries, feeds and sockets. All of them need format level 9.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,218 +7,212 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{NodeId, ShardId};
 
 use crate::call::Call;
-use crate::shown::ShownCall;
+use crate::credentials::ClientCall;
 
-/// The header of an answer that names the topics which its client may follow.
+/// The reply header that lists the topics to which the client may subscribe.
 pub const FEED_HEADER: &str = "shardloom-feed";
-/// The header by which the owner tells the follower's node where it goes on. No client sees it.
-pub const PLACE_HEADER: &str = "shardloom-feed-place";
+/// The header in which the owner sends the resume cursor to the subscriber's node. Clients never see it.
+pub const CURSOR_HEADER: &str = "shardloom-feed-place";
 
-/// A place in the feed of an object, written `17.0-5f3a9c01`. Its order means nothing: numbers begin anew with a feed.
+/// A cursor in an object's feed, written `17.0-5f3a9c01`. Its ordering is not meaningful, because numbering
+/// restarts with each new feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EventId {
-    /// Counts the calls that have published; 0 is the beginning of the feed.
+    /// The sequence number of the publishing call. 0 is the start of the feed.
     pub call: u64,
-    /// Counts the entries of that call.
+    /// The entry's index within that call.
     pub number: u32,
-    /// Drawn by chance for the call.
+    /// A random nonce for the call.
     pub word: u32,
 }
 
-/// One thing that a call tells followers.
+/// An entry that a call publishes to a feed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Entry {
-    /// For those with its topic.
-    Event(Event),
-    /// Those with this topic are checked again.
+pub enum FeedEntry {
+    /// An event for the subscribers of its topic.
+    Event(FeedEvent),
+    /// Reruns the queries of this topic's subscribers.
     Recheck(String),
-    /// The object is told that this socket has ended. If it has not, it does here.
+    /// The object was notified that this socket closed. If it is still open, it closes at this entry.
     Closed(SocketId),
 }
 
-/// An event, or a hint.
+/// A stored or ephemeral event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Event {
-    /// Who gets it.
+pub struct FeedEvent {
     pub topic: String,
-    /// What they get.
     pub data: String,
 }
 
-/// The entries of one call behind a place.
+/// One call's entries after a cursor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Published {
-    /// The place before the first of them.
+pub struct PublishedEntries {
+    /// The cursor before the first entry.
     pub after: EventId,
-    /// The id of the last of them.
+    /// The ID of the last entry.
     pub last: EventId,
-    /// At least one.
-    pub entries: Vec<Entry>,
+    /// Never empty.
+    pub entries: Vec<FeedEntry>,
 }
 
-/// What a call tells before it has ended.
+/// An event that is sent before its call ends, and is not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hint {
-    /// The newest place when it was told.
+pub struct EphemeralEvent {
+    /// The feed's latest cursor when the event was emitted.
     pub after: EventId,
-    /// What it tells.
-    pub event: Event,
+    pub event: FeedEvent,
 }
 
-/// What there is behind a place.
+/// The entries after a cursor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Behind {
-    /// These calls, and nothing more.
-    All(Vec<Published>),
-    /// These calls, and more behind them.
-    Some(Vec<Published>),
-    /// Nobody can tell: the place is too old, or of another feed.
+pub enum FeedBacklog {
+    /// The entries of all later calls.
+    All(Vec<PublishedEntries>),
+    /// The entries of some later calls. More follow.
+    Some(Vec<PublishedEntries>),
+    /// The entries are unavailable: the cursor is too old, or belongs to another feed.
     Gap,
 }
 
-/// An object of a workload.
+/// Identifies an object by workload and key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectName {
-    /// The workload.
     pub workload: String,
-    /// The key.
     pub key: String,
 }
 
-/// A place where followers wait.
+/// A cursor at which a node's subscribers are waiting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Followed {
-    /// Whose feed it is in.
+pub struct FeedSubscription {
     pub object: ObjectName,
     /// The object's shard.
     pub shard: ShardId,
-    /// The place.
     pub place: EventId,
 }
 
-/// What an owner tells the nodes of followers unasked.
+/// A notification that an owner pushes to the nodes of subscribers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum News {
-    /// A call is committed.
-    Published(Published),
-    /// A call has hinted.
-    Hint(Hint),
-    /// The feed is removed.
+pub enum FeedNotification {
+    /// A call's entries were committed.
+    Published(PublishedEntries),
+    /// A call emitted an ephemeral event.
+    Hint(EphemeralEvent),
+    /// The feed was removed.
     Removed,
 }
 
-/// What makes a call a question.
+/// The initiator of a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
-    /// A client asks.
+pub enum QuerySource {
+    /// A client.
     Client,
-    /// A client asks, and wants to follow.
+    /// A client that subscribes to the feed.
     Follower {
-        /// Its node.
+        /// The subscriber's node.
         node: NodeId,
-        /// The last place that it knows.
+        /// The last cursor that the subscriber has seen.
         after: Option<EventId>,
-        /// Whether its node asks again, and not the client: that counts towards no bound on calls in a time.
+        /// Whether the node, rather than the client, is repeating the query. Such a query counts towards no
+        /// rate limit.
         is_again: bool,
     },
-    /// The handler of this object asks.
+    /// This object's handler.
     Object(ObjectName),
-    /// An admin asks all objects.
+    /// An admin who queries all objects.
     Admin,
 }
 
-/// A socket, by a number that is drawn by chance.
+/// A random ID of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SocketId(pub u128);
 
-/// The socket whose message a call is.
+/// The socket that a call's message arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SocketTurn {
-    /// The socket.
+pub struct SocketContext {
     pub socket: SocketId,
-    /// Its node.
+    /// The node that holds the socket.
     pub node: NodeId,
-    /// Whether an earlier reply has asked to be told of its end.
+    /// Whether an earlier reply requested a close notification.
     pub is_watched: bool,
 }
 
-/// Sockets of an object that have ended.
+/// An object's sockets that have closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SocketEnds {
-    /// Its node says so.
+pub enum ClosedSockets {
+    /// Reported by the socket's node.
     Noticed(SocketId),
-    /// The owner has asked their nodes.
+    /// Found by the owner's poll of their nodes.
     Found(Vec<SocketId>),
 }
 
-/// What one server asks of another. The replies of the first three are a call's.
+/// A peer request about queries, feeds or sockets. The first three get a call's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LiveRequest {
-    /// Have this question answered, if the shard is yours.
-    Question(ShownCall, Question),
-    /// Run this message of a socket, if the shard is yours.
-    Socket(ShownCall, SocketTurn),
-    /// Tell the object of this call, if the shard is yours.
-    SocketEnds(Call, SocketEnds),
-    /// Tell what is behind these places, and send this node the news of their objects.
-    Follow(NodeId, Vec<Followed>),
-    /// This has happened to objects that you follow.
-    News(Vec<(ObjectName, News)>),
-    /// Tell which of these sockets have ended.
+    /// Runs a query on the shard's owner.
+    Question(ClientCall, QuerySource),
+    /// Runs a socket's message on the shard's owner.
+    Socket(ClientCall, SocketContext),
+    /// Notifies the call's object of closed sockets, on the shard's owner.
+    SocketEnds(Call, ClosedSockets),
+    /// Reads the entries after these cursors, and subscribes this node to the notifications of their objects.
+    Follow(NodeId, Vec<FeedSubscription>),
+    /// Delivers notifications for objects that the receiver subscribed to.
+    News(Vec<(ObjectName, FeedNotification)>),
+    /// Asks which of these sockets have closed.
     Sockets(Vec<SocketId>),
 }
 
-/// The answer to the request of the same name.
+/// The reply to the [`LiveRequest`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LiveReply {
-    /// For each place; none where the node cannot tell now.
-    Follow(Vec<Option<Behind>>),
-    /// Those that have ended.
+    /// The backlog of each cursor, or `None` if the node cannot read it at present.
+    Follow(Vec<Option<FeedBacklog>>),
+    /// The sockets that have closed.
     Sockets(Vec<SocketId>),
 }
 
-impl Published {
-    /// The id of the entry at an index.
+impl PublishedEntries {
+    /// Returns the ID of the entry at `index`.
     pub fn id(&self, index: usize) -> EventId {
-        let behind = self.entries.len().saturating_sub(index + 1) as u32;
-        EventId { number: self.last.number.saturating_sub(behind), ..self.last }
+        let later_entries = self.entries.len().saturating_sub(index + 1) as u32;
+        EventId { number: self.last.number.saturating_sub(later_entries), ..self.last }
     }
 
-    /// About the bytes that it takes.
+    /// Returns the approximate size.
     pub fn bytes(&self) -> usize {
-        self.entries.iter().map(Entry::bytes).sum()
+        self.entries.iter().map(FeedEntry::bytes).sum()
     }
 }
 
-impl Entry {
-    /// What it takes beside its texts, at most.
-    const BYTES_MORE: usize = 8;
+impl FeedEntry {
+    /// An upper bound on an entry's encoded size, excluding its strings.
+    const OVERHEAD_BYTES: usize = 8;
 
-    /// At least the bytes that it takes in a row.
+    /// Returns an upper bound on the entry's size in a row.
     pub fn bytes(&self) -> usize {
-        Entry::BYTES_MORE
+        FeedEntry::OVERHEAD_BYTES
             + match self {
-                Entry::Event(event) => event.bytes(),
-                Entry::Recheck(topic) => topic.len(),
-                Entry::Closed(_) => size_of::<SocketId>() + 3,
+                FeedEntry::Event(event) => event.bytes(),
+                FeedEntry::Recheck(topic) => topic.len(),
+                FeedEntry::Closed(_) => size_of::<SocketId>() + 3,
             }
     }
 }
 
-impl Event {
-    /// Bytes of its topic and its data.
+impl FeedEvent {
+    /// Returns the size of the topic and the data.
     pub fn bytes(&self) -> usize {
         self.topic.len() + self.data.len()
     }
 }
 
-impl News {
-    /// About the bytes that it takes.
+impl FeedNotification {
+    /// Returns the approximate size.
     pub fn bytes(&self) -> usize {
         match self {
-            News::Published(published) => published.bytes(),
-            News::Hint(hint) => hint.event.bytes(),
-            News::Removed => 0,
+            FeedNotification::Published(published) => published.bytes(),
+            FeedNotification::Hint(ephemeral) => ephemeral.event.bytes(),
+            FeedNotification::Removed => 0,
         }
     }
 }
@@ -229,22 +223,22 @@ impl fmt::Display for EventId {
     }
 }
 
-/// A text is no id of an event.
+/// The text is not a valid event ID.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid event ID")]
-pub struct NoEventId;
+pub struct ParseEventIdError;
 
 impl FromStr for EventId {
-    type Err = NoEventId;
+    type Err = ParseEventIdError;
 
-    fn from_str(text: &str) -> Result<EventId, NoEventId> {
+    fn from_str(text: &str) -> Result<EventId, ParseEventIdError> {
         let read = || {
             let (call, rest) = text.split_once('.')?;
             let (number, word) = rest.split_once('-')?;
             let word = u32::from_str_radix(word, 16).ok()?;
             Some(EventId { call: call.parse().ok()?, number: number.parse().ok()?, word })
         };
-        read().ok_or(NoEventId)
+        read().ok_or(ParseEventIdError)
     }
 }
 
@@ -259,11 +253,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_read_as_it_is_written_and_nothing_else_is_one() {
+    fn event_id_round_trips() {
         let id = EventId { call: 17, number: 0, word: 0x0f3a_9c01 };
         assert_eq!((id.to_string(), "17.0-0f3a9c01".parse()), ("17.0-0f3a9c01".into(), Ok(id)));
         for text in ["", "17", "17.0", "17.0-", "-1.0-0", "17.0-123456789", "1.2.3-4"] {
-            assert_eq!(text.parse::<EventId>(), Err(NoEventId), "{text}");
+            assert_eq!(text.parse::<EventId>(), Err(ParseEventIdError), "{text}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the servers of two nodes tell each other of messages. It is of level 7, where nothing else is said.
+//! Peer requests and replies about messages. They need format level 7 unless noted otherwise.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,149 +7,141 @@ use shardloom_sharding::messages::MessageName;
 
 use crate::call::{Call, GuestReply};
 
-/// Messages from one workload and shard to another, the oldest first.
+/// Messages from one workload and shard to another, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// The workload that has sent them.
+    /// The sending workload.
     pub from: String,
-    /// The shard on which it has.
+    /// The sending shard.
     pub from_shard: ShardId,
-    /// Since which restore of that workload they are counted.
+    /// Identifies the sender's last restore, since which the message names count.
     pub origin: u64,
-    /// The shard that their keys belong to.
+    /// The shard of the receiving keys.
     pub to_shard: ShardId,
-    /// Their names, and their rows as the sender has them.
+    /// Each message's name, and its row as stored by the sender.
     pub messages: Vec<(MessageName, Bytes)>,
 }
 
 impl Delivery {
-    /// The bytes of all messages together.
+    /// Returns the total size of the messages.
     pub fn bytes(&self) -> usize {
         self.messages.iter().map(|(_, row)| row.len()).sum()
     }
 }
 
-/// The same on its way to the owner of the shard.
+/// A [`Delivery`] that is routed to the shard's owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryCall {
-    /// The call that it is made as. Its key is that of the first message.
+    /// The call that carries it. Its key is that of the first message.
     pub call: Call,
-    /// What is delivered.
     pub delivery: Delivery,
 }
 
-/// What is to become of a message that was given up, or waits.
+/// An operator's action on a pending or dead-lettered message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MessageAct {
-    /// It is tried again: behind all others for its key, if it was given up.
+pub enum MessageAction {
+    /// Retries the message. A dead letter goes to the back of its key's queue.
     RunAgain,
-    /// It is removed.
+    /// Deletes the message.
     Drop,
 }
 
-/// A message for the call's key, and what is to become of it.
+/// An action on one message of the call's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessageTurn {
-    /// Its number.
+pub struct MessageCommand {
+    /// The message's number.
     pub number: u64,
-    /// What becomes of it.
-    pub act: MessageAct,
+    pub act: MessageAction,
 }
 
-/// The same on its way to the owner of the shard.
+/// A [`MessageCommand`] that is routed to the shard's owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageCall {
-    /// The call that it is made as. Its key is the message's.
+    /// The call that carries it. Its key is the message's.
     pub call: Call,
-    /// What is to be done in its turn.
-    pub turn: MessageTurn,
+    pub turn: MessageCommand,
 }
 
-/// Which messages for a workload are asked for.
+/// A request to list the messages for a workload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessagesAsk {
-    /// The workload.
+pub struct MessagesRequest {
     pub workload: String,
-    /// Only those for this key.
+    /// Restricts the list to this key.
     pub key: Option<String>,
-    /// Those that were given up, and not those that wait.
+    /// Whether to list dead letters instead of pending messages.
     pub given_up: bool,
-    /// After this key and this number.
+    /// The key and number after which to start.
     pub after: Option<(String, u64)>,
-    /// At most so many.
+    /// Maximum number of results.
     pub limit: usize,
 }
 
-/// Messages for a workload on one node.
+/// One node's reply to a [`MessagesRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessagesFound {
-    /// The first of them, by key and number.
-    pub messages: Vec<MessageFound>,
+pub struct MessagesReply {
+    /// The first matching messages, ordered by key and number.
+    pub messages: Vec<ListedMessage>,
     /// The shards that the node serves.
     pub shards: Vec<ShardId>,
 }
 
-/// A message as it stands.
+/// A message in a [`MessagesReply`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessageFound {
-    /// Whom it is for.
+pub struct ListedMessage {
+    /// The receiving key.
     pub key: String,
-    /// Its number.
     pub number: u64,
-    /// The workload and the key that have sent it; none where a client has.
+    /// The sending workload and key, or `None` if a client sent it.
     pub from: Option<(String, String)>,
-    /// What it calls.
     pub method: String,
-    /// What the call brings.
     pub body: Bytes,
-    /// Why its last try has failed, if it has.
+    /// The error of the last attempt, if it failed.
     pub trouble: Option<String>,
 }
 
-/// Asks what has become of a message that a client has sent.
+/// A request for the status of a message that a client sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SentAsk {
-    /// The workload that it was sent to.
+pub struct SentStatusRequest {
+    /// The receiving workload.
     pub workload: String,
-    /// The key.
+    /// The receiving key.
     pub key: String,
     /// The key's shard.
     pub shard: ShardId,
-    /// The word by which its client may ask.
+    /// The ticket that the client got when it sent the message.
     pub ticket: u64,
 }
 
-/// What has become of it.
+/// The status of a message that a client sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SentFate {
-    /// It waits, or is carried out at this moment; why its last try has failed, if it has.
+pub enum SentStatus {
+    /// Pending or running, with the error of the last attempt if it failed.
     Waits(Option<String>),
-    /// It was given up, and why.
+    /// Dead-lettered, with the reason.
     GivenUp(String),
-    /// It was carried out. The reply is none where that was too large to be kept.
+    /// Executed. The reply is `None` if it was too large to store.
     Done(Option<GuestReply>),
-    /// Nobody knows it: it was removed, or was carried out so long ago that it is forgotten.
+    /// No record exists: the message was deleted, or was executed so long ago that its record expired.
     Unknown,
 }
 
-/// What an operator should know of a workload's messages on one node.
+/// Problems with a workload's messages on one node that need an operator's attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessageTrouble {
-    /// The workload that they are for.
+pub struct MessageAlert {
+    /// The receiving workload.
     pub workload: String,
-    /// Messages that were given up.
+    /// The number of dead letters.
     pub given_up: u64,
-    /// Whether there are any for it although it is not deployed.
+    /// Whether messages for the workload exist although it is not deployed.
     pub is_missing: bool,
 }
 
-/// Messages that stay with their sender though their receiver is deployed. Of level 9.
+/// Messages that cannot be delivered although their receiver is deployed. Since format level 9.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldMessages {
-    /// The workload that has sent them.
+pub struct BlockedMessages {
+    /// The sending workload.
     pub from: String,
-    /// The one that they are for.
+    /// The receiving workload.
     pub to: String,
-    /// Why they do not arrive.
     pub reason: String,
 }

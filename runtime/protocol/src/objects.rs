@@ -1,4 +1,4 @@
-//! What the servers of two nodes ask each other about objects. All of it is of level 5.
+//! Peer requests and replies about objects. All of them need format level 5.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,49 +6,46 @@ use shardloom_sharding::ids::ShardId;
 
 use crate::call::Call;
 
-/// Which objects of a workload are asked for.
+/// A request to list a workload's objects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectsAsk {
-    /// The workload.
+pub struct ObjectsRequest {
     pub workload: String,
-    /// Their keys begin like this.
+    /// Restricts the list to keys with this prefix.
     pub prefix: String,
-    /// And come after this one.
+    /// The key after which to start.
     pub after: Option<String>,
-    /// At most so many.
+    /// Maximum number of results.
     pub limit: usize,
 }
 
-/// Objects of a workload on one node.
+/// One node's reply to an [`ObjectsRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectsFound {
-    /// The first of them, in order.
+pub struct ObjectsReply {
+    /// The first matching keys, in order.
     pub objects: Vec<String>,
     /// The shards that the node serves.
     pub shards: Vec<ShardId>,
 }
 
-/// Rows of an object by their keys within it, each with its new value; none to remove it.
+/// Changes to an object's rows: each key within the object, and its new value or `None` to remove it.
 pub type RowChanges = Vec<(Bytes, Option<Bytes>)>;
 
-/// A change of what an object keeps, made by hand.
+/// A manual change to an object's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mend {
-    /// The call that it is made as. No guest sees it.
+pub struct ObjectEdit {
+    /// The call that carries it. No guest runs.
     pub call: Call,
-    /// What changes.
     pub changes: RowChanges,
 }
 
-/// Which rows of which object are asked for.
+/// A request to read an object's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectRows {
-    /// The workload.
+pub struct ObjectRowsRequest {
     pub workload: String,
-    /// The object.
+    /// The object's key.
     pub key: String,
-    /// Its shard.
+    /// The object's shard.
     pub shard: ShardId,
-    /// After this key within the object.
+    /// The key within the object after which to start.
     pub after: Option<Vec<u8>>,
 }

@@ -1,25 +1,25 @@
-//! Where a page is from, as browsers say it.
+//! Web origins, as browsers send them.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of an origin: a scheme, the name of a host as the domain name system has it, and a port.
+/// Maximum size of an origin: a scheme, a DNS hostname and a port.
 const ORIGIN_BYTES_MAX: usize = 300;
 
-/// Pages of one origin, or of all. Written `https://shop.example`, or `*`.
+/// One origin, or any. Written `https://shop.example` or `*`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Origin(String);
 
-/// What was written names no origin.
+/// The text is not a valid origin.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid origin; use https://HOST or https://HOST:PORT without a path, or * for any")]
 pub struct OriginError(String);
 
 impl Origin {
-    /// It as browsers write it, or `*`.
+    /// Returns the origin as browsers send it, or `*`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -29,7 +29,7 @@ impl FromStr for Origin {
     type Err = OriginError;
 
     fn from_str(text: &str) -> Result<Origin, OriginError> {
-        // Browsers write both in lower case.
+        // Browsers send the scheme and host in lower case.
         let origin = text.trim().to_ascii_lowercase();
         let host = origin.strip_prefix("https://").or(origin.strip_prefix("http://"));
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':' | '[' | ']');
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_origin_is_a_scheme_and_a_host_and_nothing_else() {
+    fn accepts_only_scheme_host_and_port() {
         for (text, origin) in [
             ("https://Shop.Example", "https://shop.example"),
             (" http://localhost:3000", "http://localhost:3000"),

@@ -1,4 +1,4 @@
-//! What the servers of two nodes ask each other.
+//! Requests and replies between the servers of two nodes.
 
 mod codec;
 
@@ -7,262 +7,245 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{DiskId, NodeId, ShardId, Tail};
-use shardloom_sharding::protocol::leader::{MoveSetback, Order, Ordered, PlanAsk, PlanRefusal, Preview};
-use shardloom_sharding::protocol::node::Laggard;
+use shardloom_sharding::protocol::leader::{
+    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, StalledMove,
+};
+use shardloom_sharding::protocol::node::LaggingNode;
 use shardloom_sharding::requests::attempts::ClockReading;
 
 use crate::admission::KeyLimit;
 use crate::call::{Call, CallReply};
+use crate::credentials::ClientCall;
 use crate::digest::Digest;
 use crate::live::{LiveReply, LiveRequest, ObjectName};
 use crate::messages::{
-    DeliveryCall, HeldMessages, MessageCall, MessageTrouble, MessagesAsk, MessagesFound, SentAsk, SentFate,
+    BlockedMessages, DeliveryCall, MessageAlert, MessageCall, MessagesReply, MessagesRequest, SentStatus,
+    SentStatusRequest,
 };
-use crate::objects::{Mend, ObjectRows, ObjectsAsk, ObjectsFound};
+use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsReply, ObjectsRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
-use crate::shown::ShownCall;
-use crate::timers::{TimerCall, TimerTrouble, TimersAsk, TimersFound};
+use crate::timers::{TimerAlert, TimerCall, TimersReply, TimersRequest};
 pub use crate::transfer::{
-    ReadShard, RestoreRows, RestoreShard, RestoreStage, RestoreStep, ShardPart, TransferRefusal,
+    ReadShard, RestoreRows, RestoreShard, RestoreStage, RestoreStep, ShardPart, TransferError,
 };
 use crate::workload::WorkloadLimits;
 
-/// What one server asks of another.
+/// A request from one server to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// Run this call, if the shard is yours.
+    /// Runs a call on the shard's owner.
     Call(Call),
-    /// Send me this component, if you have it.
+    /// Fetches a component, if the receiver has it.
     Component(Digest),
-    /// Have this component, compile it, make an instance of it, and say so.
-    TryOut(Trial),
-    /// Say when you have applied the control log up to here.
+    /// Asks the receiver to fetch, compile and instantiate a component, and to report the result.
+    TryOut(ComponentTrial),
+    /// Waits until the receiver has applied the control log up to `index`.
     AwaitApplied {
-        /// The control-log index.
         index: u64,
-        /// How long to wait for it, in milliseconds.
+        /// The maximum time to wait.
         wait_ms: u32,
     },
-    /// Tell the load of the shards that you own.
+    /// Fetches the load of the receiver's shards.
     Loads,
-    /// You lead: run the weigher now.
+    /// Asks the leader to run the weigher now.
     Weigh,
-    /// Tell which shards you serve.
+    /// Lists the shards that the receiver serves.
     Serving,
-    /// Send me the next part of a shard's state as it stands now, if the shard is yours.
+    /// Fetches the next part of a shard's current state from its owner.
     ReadShard(ReadShard),
-    /// Write this into a shard's state, if the shard is yours.
+    /// Runs a step of a shard's restore on its owner.
     RestoreShard(RestoreShard),
-    /// Tell where your logs of these shards end.
+    /// Fetches the tails of the receiver's logs of these shards.
     LogEnds(Vec<ShardId>),
-    /// Ask this shard function for these keys.
+    /// Runs a shard function on these keys.
     SampleShards {
-        /// The shard function; it has been tried out.
+        /// The shard function, which has passed its trial.
         function: Digest,
-        /// The keys.
         keys: Vec<String>,
-        /// How many shards there are.
         shard_count: u32,
     },
-    /// Tell how much the workload of this name keeps on each of the shards that you serve.
+    /// Fetches the size of the named workload's state on each shard that the receiver serves.
     StateSizes(String),
-    /// Tell which shard functions have failed here of late.
+    /// Lists the shard functions that have recently failed on the receiver.
     FunctionAlarms,
-    /// Remove what the workload of this name, which is deployed no more, keeps on the shards that you serve.
+    /// Removes an undeployed workload's state from the shards that the receiver serves.
     EraseState(String),
-    /// You lead: tell what you would plan.
-    Plan(PlanAsk),
-    /// You lead: carry out a plan.
-    Order(Order),
-    /// Tell how the versions of this workload fare on the shards that you serve.
+    /// Asks the leader to preview a plan.
+    Plan(PreviewRequest),
+    /// Asks the leader to execute a plan.
+    Order(RebalanceOrder),
+    /// Fetches per-version call statistics of a workload on the shards that the receiver serves.
     VersionCounts(String),
-    /// Tell what does not heal by itself, as far as you see it.
+    /// Lists the problems that the receiver sees and that do not resolve by themselves.
     Healing,
-    /// Remove what the workload of this name has kept on the shards that you serve until its state was deleted. Of level 3.
+    /// Removes the state that a workload stored before its deletion, on the shards that the receiver serves.
+    /// Since format level 3.
     DeleteState {
-        /// The name.
+        /// The workload's name.
         name: String,
         /// The control-log index of the deletion.
         deleted: u64,
     },
-    /// Write rows of a backup into a shard's state, if the shard is yours.
+    /// Writes rows of a backup to a shard, on its owner.
     RestoreRows(RestoreRows),
-    /// Tell what your wall clock shows.
+    /// Reads the receiver's wall clock.
     WallClock,
-    /// Tell which objects of a workload are on the shards that you serve. Of level 5.
-    Objects(ObjectsAsk),
-    /// Tell what an object keeps, if its shard is yours. Of level 5.
-    ObjectRows(ObjectRows),
-    /// Change what an object keeps, as by a call, if its shard is yours; the reply is a call's. Of level 5.
-    Mend(Box<Mend>),
-    /// You lead: this node cannot run yet what is deployed. Builds that do not know it refuse it.
+    /// Lists a workload's objects on the shards that the receiver serves. Since format level 5.
+    Objects(ObjectsRequest),
+    /// Reads an object's rows on the shard's owner. Since format level 5.
+    ObjectRows(ObjectRowsRequest),
+    /// Changes an object's state as a call would, on the shard's owner. Gets a call's reply. Since format
+    /// level 5.
+    EditObject(Box<ObjectEdit>),
+    /// Informs the leader that this node cannot run the deployed workloads yet. Older builds reject it.
     Compiling(NodeId),
-    /// Have a timer fire now, or remove it, if its shard is yours; the reply is a call's.
+    /// Fires or removes a timer, on the shard's owner. Gets a call's reply.
     Timer(Box<TimerCall>),
-    /// Tell which timers a workload has on the shards that you serve.
-    Timers(TimersAsk),
-    /// Tell which timers need somebody's attention on the shards that you serve.
-    TimerTroubles,
-    /// Keep these messages, if their shard is yours; the reply is a call's.
+    /// Lists a workload's timers on the shards that the receiver serves.
+    Timers(TimersRequest),
+    /// Lists the timer problems that need an operator, on the shards that the receiver serves.
+    TimerAlerts,
+    /// Delivers messages to the shard's owner. Gets a call's reply.
     Deliver(Box<DeliveryCall>),
-    /// Keep this call as a message of its client, if its shard is yours; the reply is a call's.
+    /// Stores a client's call as a message, on the shard's owner. Gets a call's reply.
     Send(Call),
-    /// Have a message wait again, or remove it, if its shard is yours; the reply is a call's.
+    /// Retries or deletes a message, on the shard's owner. Gets a call's reply.
     Message(Box<MessageCall>),
-    /// Tell which messages there are for a workload on the shards that you serve.
-    Messages(MessagesAsk),
-    /// Tell what has become of a message that a client has sent, if its shard is yours.
-    Sent(SentAsk),
-    /// Tell which messages need somebody's attention on the shards that you serve.
-    MessageTroubles,
-    /// Keep these keys of secrets. Of level 8.
-    KeepKeys(Vec<SecretKey>),
-    /// Send me these keys of secrets, if you have them. Of level 8.
+    /// Lists the messages for a workload on the shards that the receiver serves.
+    Messages(MessagesRequest),
+    /// Fetches the status of a client's message from the shard's owner.
+    SentStatus(SentStatusRequest),
+    /// Lists the message problems that need an operator, on the shards that the receiver serves.
+    MessageAlerts,
+    /// Stores these encryption keys for secrets. Since format level 8.
+    StoreKeys(Vec<SecretKey>),
+    /// Fetches these encryption keys, if the receiver has them. Since format level 8.
     Keys(Vec<u64>),
-    /// So many calls have come to me for keys that are bounded. Of level 8.
-    KeyUse(Vec<KeyUse>),
-    /// Run this call of a client, if the shard is yours and the client may; the reply is a call's. Of level 9.
-    ShownCall(Box<ShownCall>),
-    /// As `Send`, if the client may. Of level 9.
-    ShownSend(Box<ShownCall>),
-    /// Which messages stay with their senders there. Of level 9.
-    HeldMessages,
-    /// Erase the object of this call, if its shard is yours; the reply is a call's. Of level 9.
+    /// Reports the sender's usage of key limits. Since format level 8.
+    KeyUsage(Vec<KeyUsage>),
+    /// Runs a client's call on the shard's owner, if its credentials permit it. Gets a call's reply. Since
+    /// format level 9.
+    ClientCall(Box<ClientCall>),
+    /// Like `Send`, if the client's credentials permit it. Since format level 9.
+    ClientSend(Box<ClientCall>),
+    /// Lists the receiver's outgoing messages that cannot be delivered. Since format level 9.
+    BlockedMessages,
+    /// Erases the call's object, on the shard's owner. Gets a call's reply. Since format level 9.
     Erase(Call),
-    /// Have an object keep these rows and no others, if its shard is yours; the reply is a call's. Of level 9.
-    Replace(Box<Mend>),
-    /// Tell where each workload keeps most, of the shards that you serve. Of level 9.
-    Fullest,
-    /// Pass a call on to a node that I do not reach; the reply is a call's. Of level 9.
-    Relay(Box<Relay>),
-    /// A question, or something about feeds and sockets. Of level 9.
+    /// Replaces all of an object's rows, on the shard's owner. Gets a call's reply. Since format level 9.
+    Replace(Box<ObjectEdit>),
+    /// Finds each workload's fullest shard among those that the receiver serves. Since format level 9.
+    FullestShards,
+    /// Relays a call to a node that the sender cannot reach. Gets a call's reply. Since format level 9.
+    Relay(Box<RelayRequest>),
+    /// A request about queries, feeds or sockets. Since format level 9.
     Live(Box<LiveRequest>),
-    /// Asks how many calls of this group are in flight on the receiver. Needs level 10.
+    /// Counts the calls of this group that are in flight on the receiver. Since format level 10.
     CallsInFlight(KeyGroup),
-    /// Read your monotonic clock. Since level 10.
+    /// Reads the receiver's monotonic clock. Since format level 10.
     Clock,
-    /// Drop the failure lines and recent calls of these erased objects. Since level 10.
+    /// Drops the failure lines and recent calls of these erased objects. Since format level 10.
     ForgetObjects(Vec<ObjectName>),
 }
 
-/// The answer to the request of the same name.
+/// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum PeerReply {
-    /// How the call ended here.
     Call(CallReply),
-    /// The component's bytes, or nothing if it is not here.
+    /// The component's bytes, or `None` if the node does not have it.
     Component(Option<Bytes>),
-    /// Ready, or why not.
+    /// Whether the component is ready to run.
     TriedOut(Result<(), String>),
-    /// What is applied now.
+    /// The last applied control log index.
     Applied(u64),
-    /// The loads of the shards that the node owns.
     Loads(Vec<ShardLoad>),
-    /// The weights in outline, or why there are none.
-    Weighed(Result<WeightsOutline, String>),
-    /// The node does not lead; who does, as far as it knows.
+    /// A summary of the new weights.
+    Weighed(Result<WeightsSummary, String>),
+    /// The node is not the leader. Contains the leader, if known.
     NotLeader(Option<NodeId>),
-    /// The request could not be read or served; for people.
-    Refused(String),
-    /// The shards that the node serves, with a live lease.
+    /// The request could not be decoded or served.
+    Rejected(String),
+    /// The shards that the node serves under a live lease.
     Serving(Vec<ShardId>),
-    /// A part of a shard's state.
-    ReadShard(Result<ShardPart, TransferRefusal>),
-    /// How far the restore of the shard is.
-    RestoreShard(Result<RestoreStage, TransferRefusal>),
-    /// Where the logs end.
-    LogEnds(Result<LogEnds, TransferRefusal>),
-    /// The shard of each key, none where the function failed; or why it could not be asked.
+    ReadShard(Result<ShardPart, TransferError>),
+    /// The stage of the shard's restore.
+    RestoreShard(Result<RestoreStage, TransferError>),
+    LogEnds(Result<LogEnds, TransferError>),
+    /// Each key's shard, or `None` where the function failed. An error if the function could not be run.
     SampledShards(Result<Vec<Option<u32>>, String>),
-    /// Bytes of keys and values, for each shard that the node serves.
+    /// Bytes of keys and values on each shard that the node serves.
     StateSizes(Vec<(ShardId, u64)>),
-    /// The shard functions that have failed.
     FunctionAlarms(Vec<FunctionAlarm>),
-    /// How many rows were removed, or why not all.
+    /// The number of rows removed, or the reason why some remain.
     ErasedState(Result<u64, String>),
-    /// The plan, or why there is none.
-    Plan(Result<Box<Preview>, PlanRefusal>),
-    /// What is carried out, or why nothing is.
-    Order(Result<Ordered, PlanRefusal>),
-    /// What was counted, for each version that has had calls.
+    Plan(Result<Box<PlanPreview>, PlanRejection>),
+    /// The plan that is being executed.
+    Order(Result<AcceptedPlan, PlanRejection>),
+    /// Statistics for each version that has had calls.
     VersionCounts(Vec<VersionCount>),
-    /// What does not heal by itself.
     Healing(HealingReport),
-    /// What was removed, or why no more was.
-    DeletedState(Result<DeletedState, String>),
-    /// The rows are written, or why not all.
-    RestoredRows(Result<(), TransferRefusal>),
-    /// Milliseconds since 1970.
+    /// The progress of the removal, or the reason why it stopped.
+    DeletedState(Result<DeletionProgress, String>),
+    /// Whether all rows were written.
+    RestoredRows(Result<(), TransferError>),
+    /// Unix time in milliseconds.
     WallClock(u64),
-    /// The objects, or why they cannot be told.
-    Objects(Result<ObjectsFound, String>),
-    /// The rows, by their keys within the object.
-    ObjectRows(Result<Vec<StateRow>, TransferRefusal>),
-    /// The timers, or why they cannot be told.
-    Timers(Result<TimersFound, String>),
-    /// The workloads whose timers do.
-    TimerTroubles(Vec<TimerTrouble>),
-    /// The messages, or why they cannot be told.
-    Messages(Result<MessagesFound, String>),
-    /// What has become of it.
-    Sent(Result<SentFate, TransferRefusal>),
-    /// The workloads whose messages do.
-    MessageTroubles(Vec<MessageTrouble>),
-    /// They are on the disk, or why not.
-    KeptKeys(Result<(), String>),
-    /// Those that are here.
+    Objects(Result<ObjectsReply, String>),
+    /// The rows, with their keys within the object.
+    ObjectRows(Result<Vec<StateRow>, TransferError>),
+    Timers(Result<TimersReply, String>),
+    /// The workloads whose timers need attention.
+    TimerAlerts(Vec<TimerAlert>),
+    Messages(Result<MessagesReply, String>),
+    SentStatus(Result<SentStatus, TransferError>),
+    /// The workloads whose messages need attention.
+    MessageAlerts(Vec<MessageAlert>),
+    /// Whether the keys are stored on disk.
+    StoredKeys(Result<(), String>),
+    /// The requested keys that the node has.
     Keys(Vec<SecretKey>),
-    /// It is taken into account.
-    Noted,
-    /// To [`PeerRequest::HeldMessages`].
-    HeldMessages(Vec<HeldMessages>),
-    /// To [`PeerRequest::Fullest`].
-    Fullest(Vec<Fullest>),
-    /// To [`PeerRequest::Live`].
+    /// An acknowledgement without content.
+    Ack,
+    BlockedMessages(Vec<BlockedMessages>),
+    FullestShards(Vec<FullestShard>),
     Live(LiveReply),
-    /// To [`PeerRequest::CallsInFlight`].
     CallsInFlight(u32),
-    /// To [`PeerRequest::Clock`].
     Clock(ClockReading),
 }
 
-/// The shard on which a workload keeps most, of those of one node.
+/// The shard on which a workload stores the most, among one node's shards.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fullest {
-    /// The workload.
+pub struct FullestShard {
     pub workload: String,
-    /// The shard.
     pub shard: ShardId,
-    /// Bytes that it keeps there.
+    /// The size of the workload's state on the shard.
     pub bytes: u64,
-    /// Bytes that it may keep there.
+    /// The workload's quota on the shard.
     pub bytes_max: u64,
 }
 
-/// A call for a third node.
+/// A call to be relayed to a third node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Relay {
+pub struct RelayRequest {
     /// The shard's owner.
     pub to: NodeId,
-    /// Whether it goes apart from small calls.
+    /// Whether it is sent separately from small calls.
     pub is_large: bool,
-    /// What is left until the caller's deadline, in milliseconds.
+    /// The time until the caller's deadline.
     pub time_left_ms: u32,
-    /// The request, as the owner is to get it.
+    /// The encoded request for the owner.
     pub request: Bytes,
 }
 
-/// What one node has seen of calls that are bounded together.
+/// One node's usage of a key limit by one group of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyUse {
-    /// The workload.
+pub struct KeyUsage {
     pub workload: String,
-    /// The bound.
     pub limit: KeyLimit,
-    /// What the keys have in common.
+    /// The common prefix of the keys.
     pub group: String,
-    /// Calls that it has taken since it said so last, or that are under way: what the bound is on.
+    /// Calls accepted since the last report for a rate limit, or calls in flight for a concurrency limit.
     pub calls: u32,
 }
 
@@ -277,111 +260,105 @@ pub struct KeyGroup {
     pub prefix: String,
 }
 
-/// How far a node has come with the removal of deleted state.
+/// A node's progress in removing deleted state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeletedState {
-    /// Rows that it has removed.
+pub struct DeletionProgress {
+    /// The number of rows removed.
     pub rows: u64,
-    /// Shards that have nothing left of it.
+    /// Shards on which the removal is complete.
     pub shards: Vec<ShardId>,
 }
 
-/// What one node sees that does not heal by itself.
+/// The problems that one node sees and that do not resolve by themselves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealingReport {
-    /// As the leader: moves that were given up again and again.
-    pub setbacks: Vec<MoveSetback>,
-    /// As an owner: nodes whose replicas stay behind.
-    pub laggards: Vec<Laggard>,
+    /// On the leader: moves that were abandoned repeatedly.
+    pub failing_moves: Vec<StalledMove>,
+    /// On an owner: nodes whose replicas keep lagging.
+    pub laggards: Vec<LaggingNode>,
 }
 
-/// How a version of a workload has fared on one node.
+/// Call statistics of one version of a workload on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionCount {
-    /// The version.
     pub version: u64,
-    /// Counted from this activation of the workload on.
+    /// The activation of the workload since which calls are counted.
     pub activation: u64,
-    /// Calls that it has answered, or failed at.
+    /// The number of calls, including failed ones.
     pub calls: u64,
-    /// Those that it failed at.
+    /// The number of failed calls.
     pub errors: u64,
-    /// How long they took: a count for each bucket.
+    /// The latency histogram: a count for each bucket.
     pub latencies: Vec<u64>,
 }
 
-/// A shard function that gave no shard for some keys, as one node has seen it.
+/// One node's record of a shard function that failed for some keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunctionAlarm {
-    /// The workload that it belongs to.
     pub workload: String,
-    /// How many calls have failed by it.
+    /// The number of calls that failed because of it.
     pub calls: u64,
-    /// The last key that it failed for, cut where it is long.
+    /// The last key for which it failed, truncated if long.
     pub key: String,
-    /// How it failed.
+    /// The reason for that failure.
     pub reason: String,
-    /// How long ago that was, in seconds.
+    /// The time since that failure.
     pub seconds_ago: u32,
 }
 
-/// Where the shard logs on one disk end.
+/// The tails of the shard logs on one disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnds {
-    /// The disk.
     pub disk: DiskId,
-    /// The last entry of each log that was asked for.
+    /// The last entry of each requested log.
     pub tails: Vec<(ShardId, Tail)>,
 }
 
-/// A component that is to be deployed.
+/// A component to try out before it is deployed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
-    /// The component.
+pub struct ComponentTrial {
     pub component: Digest,
-    /// What it must be.
+    /// The role that the component must implement.
     pub role: ComponentRole,
-    /// The workload that it is for; empty for a weigher.
+    /// The workload's name. Empty for a weigher.
     pub workload: String,
-    /// What an instance would read.
+    /// The configuration that an instance would read.
     pub config: BTreeMap<String, String>,
-    /// What an instance would be held to.
+    /// The limits that would apply to an instance.
     pub limits: WorkloadLimits,
 }
 
-/// What a component is for.
+/// The role of a component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ComponentRole {
-    /// It handles calls.
+    /// Handles calls.
     Handler,
-    /// It picks shards.
+    /// Maps keys to shards.
     ShardFunction,
-    /// It weighs shards.
+    /// Computes shard weights.
     Weigher,
 }
 
-/// How busy a shard is, over all workloads, smoothed over some seconds.
+/// A shard's load across all workloads, smoothed over several seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct ShardLoad {
-    /// The shard.
     pub shard: ShardId,
-    /// Calls per second.
     pub calls_per_second: f64,
     /// Milliseconds per second in which a guest of the shard ran.
     pub busy_ms_per_second: f64,
-    /// Calls that wait now.
+    /// The number of calls currently queued.
     pub queue_depth: u32,
-    /// Bytes of keys and values that all workloads keep on the shard.
+    /// Bytes of keys and values that all workloads store on the shard.
     pub state_bytes: u64,
 }
 
-/// Weights, in outline.
+/// A summary of shard weights.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WeightsOutline {
+pub struct WeightsSummary {
     /// The lightest shard's weight.
     pub min: u32,
     /// The heaviest shard's weight.
     pub max: u32,
-    /// All weights together.
+    /// The sum of all weights.
     pub sum: u64,
 }

@@ -1,15 +1,14 @@
-//! The keys that open secrets of workloads, as nodes tell them each other. No log has them.
+//! The keys that decrypt workload secrets, as nodes exchange them. They are never written to a log.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// One key, and how secrets name it.
+/// An encryption key and its ID.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretKey {
-    /// Its name.
+    /// The ID by which secrets refer to the key.
     pub id: u64,
-    /// The key itself.
     pub bytes: [u8; 32],
 }
 

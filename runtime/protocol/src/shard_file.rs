@@ -1,13 +1,14 @@
-//! The state of one shard as a backup keeps it: in a file, and on the way there.
+//! The format of one shard's state in a backup, both on disk and in transit.
 //!
 //! ```text
 //! header  "SLSB" | version u8 | shard u32 | stamp u64 | position u64
-//! row     key bytes u16 | value bytes u32 | key | value                      as often as there are rows, in the order of their keys
+//! row     key bytes u16 | value bytes u32 | key | value        repeated, in key order
 //! end     0 u16 | rows u64 | crc32 of everything before it u32
 //! ```
 //!
-//! Integers are little-endian. Stamp and position name the last entry of the shard's log that the rows hold. A key is that of the state: the
-//! length of the workload's name (u8), the name, the workload's own key; so it is never empty, and a length of 0 ends the rows.
+//! Integers are little-endian. Stamp and position identify the last log entry that the rows include. A key is
+//! a state key: the length of the workload's name (u8), the name, and the key within the workload. It is
+//! therefore never empty, and a key length of 0 ends the rows.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -16,78 +17,68 @@ use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 const MAGIC: &[u8; 4] = b"SLSB";
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 25;
-/// The bytes of a row before its key.
+/// The size of a row's header, which precedes its key.
 const ROW_HEADER_BYTES: usize = 6;
-/// The bytes of the end after its 0.
+/// The size of the trailer after its 0 marker.
 const END_BYTES: usize = 12;
-/// The longest value that is read, in bytes: more than any version has let in.
+/// Maximum value size that the decoder accepts: more than any version has allowed.
 const VALUE_BYTES_MAX: usize = 16 << 20;
 
-/// Which state of which shard.
+/// Identifies a shard and the log position of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardFileHeader {
-    /// The shard.
     pub shard: ShardId,
-    /// The last entry of its log that the rows hold.
+    /// The last log entry that the rows include.
     pub tail: Tail,
 }
 
 /// One row of a shard's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateRow {
-    /// Length of the workload's name, the name, the workload's own key.
+    /// The length of the workload's name, the name, and the key within the workload.
     pub key: Bytes,
-    /// The value.
     pub value: Bytes,
 }
 
-/// A part of a file, as it is read.
+/// A decoded part of a shard file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardFilePart {
-    /// Comes first.
+    /// The first part.
     Header(ShardFileHeader),
-    /// A row.
     Row(StateRow),
-    /// Comes last: the file is whole, with so many rows.
+    /// The last part, with the row count. The file is complete.
     End(u64),
 }
 
-/// The bytes are no shard's state, or not a whole one.
+/// An error in encoding or decoding a shard file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ShardFileError {
-    /// Another magic number, or something in it that cannot be.
+    /// The magic number or a field is invalid.
     #[error("not a valid shard snapshot")]
     Malformed,
     /// Written by a newer version.
     #[error("the snapshot has format {found}, but this build supports up to {VERSION}; upgrade shardloom")]
     NewerVersion {
-        /// Its format.
+        /// The file's format version.
         found: u8,
     },
-    /// The checksum, or the number of rows, is not that of what was read.
+    /// The checksum or the row count does not match the contents.
     #[error("the snapshot is damaged: checksum or row count mismatch")]
     Damaged,
-    /// A key or a value is too long for its place.
+    /// A key or a value is too long for its length field.
     #[error("a row of {bytes} bytes is too large for a shard snapshot")]
-    TooLong {
-        /// How long it is.
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
 }
 
 impl StateRow {
-    /// The row of a workload, or of a namespace, which has this key there.
-    pub fn of(workload: &str, key: &[u8], value: Bytes) -> StateRow {
-        // A name has 128 bytes at most, and the index of a namespace 20.
+    /// Creates a row from a workload or namespace, and the key within it.
+    pub fn new(workload: &str, key: &[u8], value: Bytes) -> StateRow {
+        // A name has at most 128 bytes, and a namespace's index at most 20.
         let length = u8::try_from(workload.len()).unwrap_or(u8::MAX);
         StateRow { key: [&[length], workload.as_bytes(), key].concat().into(), value }
     }
 
-    /// The workload, and its own key.
-    ///
-    /// # Errors
-    ///
-    /// The key is not of that form.
+    /// Splits the key into the workload and the key within it.
     pub fn split_key(&self) -> Result<(&str, Bytes), ShardFileError> {
         let name_bytes = usize::from(*self.key.first().ok_or(ShardFileError::Malformed)?);
         let name = self.key.get(1..=name_bytes).ok_or(ShardFileError::Malformed)?;
@@ -107,22 +98,14 @@ impl StateRow {
     }
 }
 
-/// Writes rows alone, as they stand in a file.
-///
-/// # Errors
-///
-/// A row does not fit its place.
+/// Encodes rows without a header or trailer.
 pub fn encode_rows<'a>(rows: impl IntoIterator<Item = &'a StateRow>) -> Result<Bytes, ShardFileError> {
     let mut out = BytesMut::new();
     rows.into_iter().try_for_each(|row| row.encode(&mut out))?;
     Ok(out.freeze())
 }
 
-/// Reads rows alone.
-///
-/// # Errors
-///
-/// The bytes are no rows.
+/// Decodes rows without a header or trailer.
 pub fn decode_rows(mut bytes: Bytes) -> Result<Vec<StateRow>, ShardFileError> {
     let mut rows = Vec::new();
     while !bytes.is_empty() {
@@ -131,7 +114,7 @@ pub fn decode_rows(mut bytes: Bytes) -> Result<Vec<StateRow>, ShardFileError> {
     Ok(rows)
 }
 
-/// Takes a row from the front; none if it is not there whole yet.
+/// Takes a row from the front of `bytes`, or returns `None` if it is incomplete.
 fn take_row<B: Buf>(bytes: &mut B) -> Result<Option<StateRow>, ShardFileError> {
     let mut head = bytes.chunk();
     if head.len() < ROW_HEADER_BYTES {
@@ -148,7 +131,7 @@ fn take_row<B: Buf>(bytes: &mut B) -> Result<Option<StateRow>, ShardFileError> {
     Ok(Some(StateRow { key: bytes.copy_to_bytes(key_bytes), value: bytes.copy_to_bytes(value_bytes) }))
 }
 
-/// Writes a file, part by part.
+/// A streaming encoder for a shard file.
 #[derive(Clone, Debug, Default)]
 pub struct ShardFileEncoder {
     hasher: crc32fast::Hasher,
@@ -156,7 +139,7 @@ pub struct ShardFileEncoder {
 }
 
 impl ShardFileEncoder {
-    /// The first bytes.
+    /// Encodes the header.
     pub fn header(&mut self, header: &ShardFileHeader) -> Bytes {
         let mut out = BytesMut::with_capacity(HEADER_BYTES);
         out.put_slice(MAGIC);
@@ -168,11 +151,7 @@ impl ShardFileEncoder {
         out.freeze()
     }
 
-    /// The next rows.
-    ///
-    /// # Errors
-    ///
-    /// A row does not fit its place.
+    /// Encodes the next rows.
     pub fn rows(&mut self, rows: &[StateRow]) -> Result<Bytes, ShardFileError> {
         let bytes = encode_rows(rows)?;
         self.hasher.update(&bytes);
@@ -180,8 +159,8 @@ impl ShardFileEncoder {
         Ok(bytes)
     }
 
-    /// The last bytes.
-    pub fn end(mut self) -> Bytes {
+    /// Encodes the trailer.
+    pub fn finish(mut self) -> Bytes {
         let mut out = BytesMut::with_capacity(2 + END_BYTES);
         out.put_u16_le(0);
         out.put_u64_le(self.rows);
@@ -192,56 +171,52 @@ impl ShardFileEncoder {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum DecoderStage {
     Header,
     Rows,
     Ended,
 }
 
-/// Reads a file as its bytes come.
+/// A streaming decoder for a shard file.
 #[derive(Clone, Debug)]
 pub struct ShardFileDecoder {
     buffer: BytesMut,
     hasher: crc32fast::Hasher,
     rows: u64,
-    stage: Stage,
+    stage: DecoderStage,
 }
 
 impl Default for ShardFileDecoder {
     fn default() -> ShardFileDecoder {
         let (buffer, hasher) = (BytesMut::new(), crc32fast::Hasher::new());
-        ShardFileDecoder { buffer, hasher, rows: 0, stage: Stage::Header }
+        ShardFileDecoder { buffer, hasher, rows: 0, stage: DecoderStage::Header }
     }
 }
 
 impl ShardFileDecoder {
-    /// Takes the next bytes in.
+    /// Appends bytes to the input.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Whether the file is read to its end, and nothing comes after it.
-    pub fn is_whole(&self) -> bool {
-        self.stage == Stage::Ended && self.buffer.is_empty()
+    /// Whether the file was read to its end, with no trailing bytes.
+    pub fn is_complete(&self) -> bool {
+        self.stage == DecoderStage::Ended && self.buffer.is_empty()
     }
 
-    /// The next part; none if more bytes are needed, or the end was read.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are no shard's state, or are damaged.
+    /// Returns the next part, or `None` if more input is needed or the file has ended.
     pub fn next_part(&mut self) -> Result<Option<ShardFilePart>, ShardFileError> {
         match self.stage {
-            Stage::Header if self.buffer.len() < HEADER_BYTES => self.doubtful_header(),
-            Stage::Header => self.header().map(Some),
-            Stage::Rows if self.buffer.len() >= 2 && self.buffer[..2] == [0, 0] => self.end(),
-            Stage::Rows => self.row(),
-            Stage::Ended if self.buffer.is_empty() => Ok(None),
-            Stage::Ended => Err(ShardFileError::Malformed),
+            DecoderStage::Header if self.buffer.len() < HEADER_BYTES => self.check_partial_header(),
+            DecoderStage::Header => self.header().map(Some),
+            DecoderStage::Rows if self.buffer.len() >= 2 && self.buffer[..2] == [0, 0] => self.end(),
+            DecoderStage::Rows => self.row(),
+            DecoderStage::Ended if self.buffer.is_empty() => Ok(None),
+            DecoderStage::Ended => Err(ShardFileError::Malformed),
         }
     }
 
-    fn doubtful_header(&self) -> Result<Option<ShardFilePart>, ShardFileError> {
+    fn check_partial_header(&self) -> Result<Option<ShardFilePart>, ShardFileError> {
         let known = MAGIC.len().min(self.buffer.len());
         if self.buffer[..known] == MAGIC[..known] { Ok(None) } else { Err(ShardFileError::Malformed) }
     }
@@ -260,7 +235,7 @@ impl ShardFileDecoder {
         }
         let shard = ShardId(header.get_u32_le());
         let tail = Tail { stamp: Epoch(header.get_u64_le()), position: Position(header.get_u64_le()) };
-        self.stage = Stage::Rows;
+        self.stage = DecoderStage::Rows;
         Ok(ShardFilePart::Header(ShardFileHeader { shard, tail }))
     }
 
@@ -285,7 +260,7 @@ impl ShardFileDecoder {
         if rows != self.rows || checksum != self.hasher.clone().finalize() {
             return Err(ShardFileError::Damaged);
         }
-        self.stage = Stage::Ended;
+        self.stage = DecoderStage::Ended;
         Ok(Some(ShardFilePart::End(rows)))
     }
 }
@@ -306,7 +281,7 @@ mod tests {
 
     fn file() -> Vec<u8> {
         let mut encoder = ShardFileEncoder::default();
-        let parts = [encoder.header(&header()), encoder.rows(&rows()).unwrap(), encoder.end()];
+        let parts = [encoder.header(&header()), encoder.rows(&rows()).unwrap(), encoder.finish()];
         parts.concat()
     }
 
@@ -318,12 +293,12 @@ mod tests {
                 parts.push(part);
             }
         }
-        assert_eq!(decoder.is_whole(), matches!(parts.last(), Some(ShardFilePart::End(_))));
+        assert_eq!(decoder.is_complete(), matches!(parts.last(), Some(ShardFilePart::End(_))));
         Ok(parts)
     }
 
     #[test]
-    fn a_file_is_pinned_byte_by_byte_and_reads_back_in_pieces_of_any_size() {
+    fn format_is_stable_for_any_chunking() {
         let expected = [
             &b"SLSB\x01\x03\0\0\0\x07\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0"[..],
             b"\x04\0\x01\0\0\0\x02wca1\x04\0\0\0\0\0\x02wcb",
@@ -343,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_changed_or_continued_is_not_whole() {
+    fn detects_truncation_corruption_and_trailing_bytes() {
         let whole = file();
         for cut in 0..whole.len() {
             let parts = decode(&whole[..cut], 8);
@@ -366,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_alone_read_back_and_know_whose_they_are() {
+    fn rows_round_trip_and_split_keys() {
         let bytes = encode_rows(&rows()).unwrap();
         assert_eq!(decode_rows(bytes.clone()), Ok(rows()));
         assert_eq!(decode_rows(bytes.slice(..bytes.len() - 1)), Err(ShardFileError::Malformed));

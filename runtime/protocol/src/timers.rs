@@ -1,4 +1,4 @@
-//! What the servers of two nodes ask each other about timers. All of it is of level 6.
+//! Peer requests and replies about timers. They need format level 6 unless noted otherwise.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,87 +7,78 @@ use shardloom_sharding::timers::Schedule;
 
 use crate::call::Call;
 
-/// What is to become of a timer, in the turn of its key.
+/// An action on a timer, serialized with the calls of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TimerAct {
-    /// It fires, if it is due.
+pub enum TimerAction {
+    /// Fires the timer if it is due.
     Fire,
-    /// It is due now, whatever its date, and however often it has failed.
+    /// Makes the timer due now, regardless of its due time and past failures.
     RunNow,
-    /// It is removed.
+    /// Deletes the timer.
     Drop,
-    /// As `RunNow`, if its last run was given up. Of level 9.
+    /// Like `RunNow`, but only if its last run was dead-lettered. Since format level 9.
     RunGivenUp,
-    /// As `Drop`, if it is set aside. Of level 9.
+    /// Like `Drop`, but only if it is dead-lettered and no longer scheduled. Since format level 9.
     DropSetAside,
 }
 
-/// A timer of the call's key, and what is to become of it.
+/// An action on one timer of the call's key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimerTurn {
-    /// Its name.
+pub struct TimerCommand {
+    /// The timer's name.
     pub name: String,
-    /// What becomes of it.
-    pub act: TimerAct,
+    pub act: TimerAction,
 }
 
-/// The same on its way to the owner of the shard.
+/// A [`TimerCommand`] that is routed to the shard's owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimerCall {
-    /// The call that it is made as. Its key is the timer's.
+    /// The call that carries it. Its key is the timer's.
     pub call: Call,
-    /// What is to be done in its turn.
-    pub turn: TimerTurn,
+    pub turn: TimerCommand,
 }
 
-/// Which timers of a workload are asked for.
+/// A request to list a workload's timers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimersAsk {
-    /// The workload.
+pub struct TimersRequest {
     pub workload: String,
-    /// Only those of this key.
+    /// Restricts the list to this key.
     pub key: Option<String>,
-    /// Only those of which runs were given up.
+    /// Restricts the list to timers with dead-lettered runs.
     pub given_up: bool,
-    /// After this key and this name.
+    /// The key and name after which to start.
     pub after: Option<(String, String)>,
-    /// At most so many.
+    /// Maximum number of results.
     pub limit: usize,
 }
 
-/// Timers of a workload on one node.
+/// One node's reply to a [`TimersRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimersFound {
-    /// The first of them, by key and name.
-    pub timers: Vec<TimerFound>,
+pub struct TimersReply {
+    /// The first matching timers, ordered by key and name.
+    pub timers: Vec<ListedTimer>,
     /// The shards that the node serves.
     pub shards: Vec<ShardId>,
 }
 
-/// A timer as it stands.
+/// A timer in a [`TimersReply`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimerFound {
-    /// Whose it is.
+pub struct ListedTimer {
     pub key: String,
-    /// Its name.
     pub name: String,
-    /// When it fires.
     pub schedule: Schedule,
-    /// What it calls.
     pub method: String,
-    /// What the call brings.
     pub body: Bytes,
-    /// Why its last run has failed, if it has.
+    /// The error of the last run, if it failed.
     pub trouble: Option<String>,
 }
 
-/// What an operator should know of a workload's timers on one node.
+/// Problems with a workload's timers on one node that need an operator's attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimerTrouble {
-    /// The workload.
+pub struct TimerAlert {
     pub workload: String,
-    /// Timers of which runs were given up.
+    /// The number of timers with dead-lettered runs.
     pub given_up: u64,
-    /// Whether any stands still although it is due, since the workload is paused.
+    /// Whether any timer is due but cannot run because the workload is paused.
     pub stands_still: bool,
 }

@@ -1,25 +1,25 @@
-//! Trailers: fields that come behind a body, as those in which gRPC says how a call has ended.
+//! Trailers: fields that follow a body, such as the status of a gRPC call.
 //!
-//! On the way between nodes, and where a reply is kept, they stand among the headers under marked names. No header can have such
-//! a name, so builds that know of no trailers leave them out of a response.
+//! Between nodes and in stored replies, they are listed among the headers under prefixed names. These are not
+//! valid header names, so builds without trailer support omit them from a response.
 
-/// What the name of a trailer begins with among headers.
-const MARK: &str = "trailer:";
+/// The prefix of a trailer's name among the headers.
+const PREFIX: &str = "trailer:";
 
-/// Puts trailers behind headers.
+/// Appends trailers to headers.
 pub fn join(headers: &mut Vec<(String, String)>, trailers: Vec<(String, String)>) {
-    headers.extend(trailers.into_iter().map(|(name, value)| (format!("{MARK}{name}"), value)));
+    headers.extend(trailers.into_iter().map(|(name, value)| (format!("{PREFIX}{name}"), value)));
 }
 
-/// Takes the trailers from the headers that they stand among.
+/// Removes the trailers from `headers` and returns them.
 pub fn split(headers: &mut Vec<(String, String)>) -> Vec<(String, String)> {
-    let marked = headers.extract_if(.., |(name, _)| name.starts_with(MARK));
-    marked.map(|(name, value)| (name[MARK.len()..].to_owned(), value)).collect()
+    let marked = headers.extract_if(.., |(name, _)| name.starts_with(PREFIX));
+    marked.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value)).collect()
 }
 
-/// The value of a header, or of a trailer among them.
+/// Returns the value of a header or trailer.
 pub fn field<'a>(headers: &'a [(String, String)], wanted: &str) -> Option<&'a str> {
-    let found = headers.iter().find(|(name, _)| name.strip_prefix(MARK).unwrap_or(name) == wanted);
+    let found = headers.iter().find(|(name, _)| name.strip_prefix(PREFIX).unwrap_or(name) == wanted);
     found.map(|(_, value)| value.as_str())
 }
 
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trailers_come_back_in_order_and_headers_stay() {
+    fn join_and_split_round_trip() {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let headers = vec![field("trailer", "a"), field("x", "1")];
         let trailers = vec![field("a", "2"), field("a", "3")];

@@ -1,4 +1,4 @@
-//! What the servers of two nodes ask each other while the state of shards is backed up or restored.
+//! Peer requests and replies for backing up and restoring shard state.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,43 +6,40 @@ use shardloom_sharding::ids::ShardId;
 
 use crate::digest::Digest;
 
-/// Asks for a part of a shard's state. The owner keeps what is left between two parts; a part that is lost cannot be had again.
+/// A request for the next part of a shard's state. The owner holds the remainder between requests. A lost
+/// part cannot be requested again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadShard {
-    /// The shard.
     pub shard: ShardId,
-    /// Names the reading; random.
+    /// A random ID of the transfer.
     pub transfer: u64,
-    /// Counts the parts, from 0.
+    /// The index of the part, from 0.
     pub part: u32,
 }
 
-/// A part of a shard's state, as [`shard_file`](crate::shard_file) writes it.
+/// A part of a shard's state, in the format of [`shard_file`](crate::shard_file).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardPart {
-    /// The next bytes.
     pub bytes: Bytes,
-    /// Whether nothing comes after them.
+    /// Whether this is the last part.
     pub last: bool,
 }
 
-/// A step of the restore of a shard.
+/// A request to run one step of a shard's restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreShard {
-    /// The shard.
     pub shard: ShardId,
-    /// The backup that it is restored from: the sha256 of its manifest.
+    /// Identifies the backup by the SHA-256 of its manifest.
     pub backup: Digest,
-    /// The step.
     pub step: RestoreStep,
 }
 
-/// What is to be done to a shard that is restored.
+/// One step of a shard's restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreStep {
-    /// Begin, or go on.
+    /// Starts or resumes the restore.
     Begin,
-    /// Write these rows.
+    /// Writes these rows.
     Rows(Bytes),
     /// All rows are written.
     End,
@@ -51,32 +48,31 @@ pub enum RestoreStep {
 /// Rows of a backup for one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreRows {
-    /// The shard.
     pub shard: ShardId,
-    /// The restore that they belong to: the index of its first entry in the control log.
+    /// Identifies the restore by the index of its first entry in the control log.
     pub restore: u64,
-    /// The rows, as [`shard_file`](crate::shard_file) writes them.
+    /// The rows, in the format of [`shard_file`](crate::shard_file).
     pub rows: Bytes,
 }
 
-/// How far the restore of a shard is.
+/// The stage of a shard's restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreStage {
     /// Rows may be written.
     Begun,
-    /// It has ended.
+    /// The restore has finished.
     Ended,
 }
 
-/// Why a part of a shard's state was not sent or written.
+/// The reason why a part of a shard's state was not sent or written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TransferRefusal {
-    /// The node does not serve the shard now, or did not until the end.
+pub enum TransferError {
+    /// The node does not serve the shard, or stopped serving it during the request.
     NotServed,
-    /// Too much of the kind is under way on the node.
+    /// Too many transfers are in progress on the node.
     Busy,
-    /// The request does not fit what is there; for people.
+    /// The request conflicts with the current state. Contains a human-readable reason.
     Refused(String),
-    /// The node failed; for people.
+    /// The node failed. Contains a human-readable reason.
     Failed(String),
 }

@@ -1,58 +1,58 @@
-//! Why a timer or a message has not run yet. Each reason has an end.
+//! The reasons why a timer or a message has not run yet. Each has a condition that ends it.
 
-/// What it waits for. Where several hold, the first of them is told.
+/// The condition that a timer or message waits for. If several apply, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Wait {
-    /// It was given up, or its workload is paused: until `--run`, `--drop` or `resume`.
-    Person,
-    /// The workload that it is for is not deployed, or gives its key no shard: until a deploy.
+pub enum WaitReason {
+    /// It is dead-lettered, or its workload is paused. Ends with `--run`, `--drop` or `resume`.
+    Operator,
+    /// The receiving workload is not deployed, or maps the key to no shard. Ends with a deploy.
     Deploy,
-    /// Its date, or the end of the pause after a failure.
-    Date,
-    /// An older message for its key: until that is over, given up or dropped.
-    Older,
-    /// Room on the disk, or at the receiver.
-    Room,
-    /// Its shard, or that of its receiver, is not served.
+    /// Its due time, or the end of its backoff after a failure.
+    DueTime,
+    /// An older message for its key, until that is executed, dead-lettered or deleted.
+    OlderMessage,
+    /// Free space on the disk or at the receiver.
+    Capacity,
+    /// Its shard, or its receiver's shard, is not served.
     Shard,
-    /// Too few voters have told what time it is.
-    Time,
+    /// Too few voters have reported their clocks.
+    ClusterTime,
     /// The end of a backup.
     Backup,
     /// This build cannot read it.
     Upgrade,
-    /// It is due: it runs, or will once its key is free and there is room among the runs.
-    Turn,
+    /// It is due, and is running or will run once its key and a run slot are free.
+    RunSlot,
 }
 
-impl Wait {
-    /// All of them, in order.
-    pub const ALL: [Wait; 10] = [
-        Wait::Person,
-        Wait::Deploy,
-        Wait::Date,
-        Wait::Older,
-        Wait::Room,
-        Wait::Shard,
-        Wait::Time,
-        Wait::Backup,
-        Wait::Upgrade,
-        Wait::Turn,
+impl WaitReason {
+    /// All reasons, in order.
+    pub const ALL: [WaitReason; 10] = [
+        WaitReason::Operator,
+        WaitReason::Deploy,
+        WaitReason::DueTime,
+        WaitReason::OlderMessage,
+        WaitReason::Capacity,
+        WaitReason::Shard,
+        WaitReason::ClusterTime,
+        WaitReason::Backup,
+        WaitReason::Upgrade,
+        WaitReason::RunSlot,
     ];
 
-    /// The word for it in the API, in tables and in metrics.
+    /// Returns the name used in the API, in tables and in metrics.
     pub const fn name(self) -> &'static str {
         match self {
-            Wait::Person => "person",
-            Wait::Deploy => "deploy",
-            Wait::Date => "date",
-            Wait::Older => "older",
-            Wait::Room => "room",
-            Wait::Shard => "shard",
-            Wait::Time => "time",
-            Wait::Backup => "backup",
-            Wait::Upgrade => "upgrade",
-            Wait::Turn => "turn",
+            WaitReason::Operator => "person",
+            WaitReason::Deploy => "deploy",
+            WaitReason::DueTime => "date",
+            WaitReason::OlderMessage => "older",
+            WaitReason::Capacity => "room",
+            WaitReason::Shard => "shard",
+            WaitReason::ClusterTime => "time",
+            WaitReason::Backup => "backup",
+            WaitReason::Upgrade => "upgrade",
+            WaitReason::RunSlot => "turn",
         }
     }
 }

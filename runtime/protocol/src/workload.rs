@@ -1,7 +1,7 @@
-//! What a deployed workload is: one type for the API, the control log, backups and the command line.
+//! The specification of a deployed workload, shared by the API, the control log, backups and the CLI.
 //!
-//! To add a setting: a field of [`WorkloadSpec`], with its line in [`WorkloadSpec::settings`] and in
-//! `take_word`; its level of formats in `control/src/level.rs`; its flag in `cli/src/deploy_options.rs`.
+//! To add a setting, add a field to [`WorkloadSpec`], a line to both [`WorkloadSpec::settings`] and
+//! `apply_entry`, its format level to `control/src/level.rs`, and its flag to `cli/src/deploy_options.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -11,15 +11,15 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::admission::{Callers, HostName, KeyLimit};
+use crate::admission::{AuthMode, HostName, KeyLimit};
 use crate::digest::Digest;
 use crate::grant::Grant;
 use crate::key_from::KeyFrom;
 use crate::origin::Origin;
 
 /// The component and deploy options of a workload version.
-// The comments of the fields are those of `/v1/openapi.json`, and their order is that of JSON. With `remote`
-// serde derives plain functions, for the form with names: the traits are in `written_spec`.
+// The field comments appear in `/v1/openapi.json`, and the field order is that of the JSON. With `remote`,
+// serde derives inherent functions for the form with named fields. The trait impls are in `written_spec`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", default)]
 pub struct WorkloadSpec {
@@ -48,7 +48,7 @@ pub struct WorkloadSpec {
     pub read_only: BTreeSet<String>,
     /// The authentication required of callers: `open` (none), `token` (a cluster token) or `jwt:ISSUER`.
     #[schemars(with = "String")]
-    pub callers: Callers,
+    pub callers: AuthMode,
     /// Rate or concurrency limits by key prefix, such as `tenant-a/=100/s`.
     #[schemars(with = "Vec<String>")]
     pub key_limits: Vec<KeyLimit>,
@@ -67,15 +67,15 @@ pub struct WorkloadSpec {
 }
 
 impl WorkloadSpec {
-    /// That of a deploy of this component that says nothing else.
-    pub fn of(component: Digest) -> WorkloadSpec {
+    /// Returns the default specification for a component.
+    pub fn new(component: Digest) -> WorkloadSpec {
         WorkloadSpec { component, ..WorkloadSpec::default() }
     }
 
-    /// What the fields behind `grants` say, where they are not as by default. The control log keeps this, in
-    /// this order; people see it where a workload is shown, and where two versions differ.
-    pub fn settings(&self) -> Vec<Setting> {
-        // Every field is named, so that none can be left out of the control log.
+    /// Lists the non-default settings of the fields after `grants`. The control log stores them in this
+    /// order. Users see them in a workload's details and in the diff between two versions.
+    pub fn settings(&self) -> Vec<DeploySetting> {
+        // Destructure every field, so that none can be omitted from the control log.
         let WorkloadSpec {
             component: _,
             shard_function: _,
@@ -93,56 +93,63 @@ impl WorkloadSpec {
             origins,
         } = self;
         let mut all = Vec::new();
-        all.extend(Setting::one("state-scope", (!state_scope.is_default()).then_some(state_scope)));
-        all.extend(Setting::each("read-only", read_only));
-        all.extend(Setting::one("callers", (!callers.is_default()).then_some(callers)));
-        all.extend(Setting::each("key-limit", key_limits));
-        all.extend(Setting::one("timeout", timeout_ms.as_ref()));
-        all.extend(Setting::each("host", hosts));
-        all.extend(Setting::each("host-only", host_only));
-        all.extend(Setting::each("origin", origins));
+        all.extend(DeploySetting::single("state-scope", (!state_scope.is_default()).then_some(state_scope)));
+        all.extend(DeploySetting::repeated("read-only", read_only));
+        all.extend(DeploySetting::single("callers", (!callers.is_default()).then_some(callers)));
+        all.extend(DeploySetting::repeated("key-limit", key_limits));
+        all.extend(DeploySetting::single("timeout", timeout_ms.as_ref()));
+        all.extend(DeploySetting::repeated("host", hosts));
+        all.extend(DeploySetting::repeated("host-only", host_only));
+        all.extend(DeploySetting::repeated("origin", origins));
         all
     }
 
-    /// Takes in a [`Setting::word`], or a grant.
-    pub(crate) fn take_word(&mut self, word: &str) -> Result<(), Box<dyn Error>> {
-        match word.split_once(':').unwrap_or_default() {
+    /// Applies a grant, or a setting in the format of [`DeploySetting::encode`].
+    pub(crate) fn apply_entry(&mut self, entry: &str) -> Result<(), Box<dyn Error>> {
+        match entry.split_once(':').unwrap_or_default() {
             ("state", "object") => self.state_scope = StateScope::Object,
             ("read-only", method) => drop(self.read_only.insert(method.to_owned())),
             ("callers", callers) => self.callers = callers.parse()?,
             ("key-limit", limit) => self.key_limits.push(limit.parse()?),
             ("timeout-ms", ms) => self.timeout_ms = Some(ms.parse()?),
             ("host", host) => drop(self.hosts.insert(host.parse()?)),
-            ("host-only", called) => drop(self.host_only.insert(called.to_owned())),
+            ("host-only", target) => drop(self.host_only.insert(target.to_owned())),
             ("origin", origin) => drop(self.origins.insert(origin.parse()?)),
-            _ => self.grants.push(word.parse()?),
+            _ => self.grants.push(entry.parse()?),
         }
         Ok(())
     }
 }
 
-/// A flag of `shardloom deploy` with one value.
+/// A flag of `shardloom deploy` and one value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Setting {
+pub struct DeploySetting {
     /// The flag, without its dashes.
     pub flag: &'static str,
-    /// The value. That of `timeout` is a number of milliseconds.
+    /// The value. For `timeout`, it is in milliseconds.
     pub value: String,
     /// Whether the flag may be given several times.
     pub may_repeat: bool,
 }
 
-impl Setting {
-    fn one(flag: &'static str, value: Option<&impl ToString>) -> Option<Setting> {
-        value.map(|value| Setting { flag, value: value.to_string(), may_repeat: false })
+impl DeploySetting {
+    fn single(flag: &'static str, value: Option<&impl ToString>) -> Option<DeploySetting> {
+        value.map(|value| DeploySetting { flag, value: value.to_string(), may_repeat: false })
     }
 
-    fn each(flag: &'static str, values: impl IntoIterator<Item: ToString>) -> impl Iterator<Item = Setting> {
-        values.into_iter().map(move |value| Setting { flag, value: value.to_string(), may_repeat: true })
+    fn repeated(
+        flag: &'static str,
+        values: impl IntoIterator<Item: ToString>,
+    ) -> impl Iterator<Item = DeploySetting> {
+        values.into_iter().map(move |value| DeploySetting {
+            flag,
+            value: value.to_string(),
+            may_repeat: true,
+        })
     }
 
-    /// It as the control log keeps it.
-    pub(crate) fn word(&self) -> String {
+    /// Returns the `name:value` form that the control log stores.
+    pub(crate) fn encode(&self) -> String {
         let name = match self.flag {
             "state-scope" => "state",
             "timeout" => "timeout-ms",
@@ -152,19 +159,18 @@ impl Setting {
     }
 }
 
-/// How much of a workload's state a call sees.
+/// The part of a workload's state that a call can access.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StateScope {
-    /// All that the workload keeps on the shard.
+    /// All of the workload's state on the shard.
     #[default]
     Shard,
-    /// What calls of the same key have written: the key is an object with a state of its own.
+    /// Only the state of the call's key, which is an object with its own state.
     Object,
 }
 
 impl StateScope {
-    /// Whether it is that of a deploy which says nothing.
     pub fn is_default(&self) -> bool {
         *self == StateScope::default()
     }
@@ -189,18 +195,18 @@ impl FromStr for StateScope {
     }
 }
 
-/// How HTTP requests reach a component of wasi:http.
+/// Request handling options for a wasi:http component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSpec {
-    /// Where a request's key is.
+    /// The source of a request's key.
     pub key_from: KeyFrom,
-    /// How long an instance lives.
+    /// Whether instances are reused across requests.
     #[serde(default)]
-    pub reuse: Reuse,
-    /// Whether bodies are held whole.
+    pub reuse: InstanceReuse,
+    /// Whether bodies are buffered or streamed.
     #[serde(default)]
-    pub bodies: Bodies,
+    pub bodies: BodyMode,
 }
 
 /// The OpenAPI schema of [`HttpSpec`].
@@ -217,50 +223,50 @@ struct Http {
     bodies: Option<String>,
 }
 
-/// How the bodies of requests and responses pass through a node.
+/// The way in which request and response bodies pass through a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Bodies {
-    /// Each is held until it is whole, within bounds: a response leaves when everything is done.
+pub enum BodyMode {
+    /// Bodies are buffered in full, up to a limit. The response is sent once everything has finished.
     #[default]
     Whole,
-    /// As they come. The head of a response ends the transaction.
+    /// Bodies are streamed. The response head ends the transaction.
     Streamed,
 }
 
-/// How long an instance of a component of wasi:http lives.
+/// The reuse policy for instances of a wasi:http component.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Reuse {
-    /// One request: nothing that one caller leaves is there for the next.
+pub enum InstanceReuse {
+    /// Each request gets a new instance, so no caller sees another's leftovers.
     #[default]
     Never,
-    /// As long as it fares well, as a handler of calls.
+    /// An instance is reused for as long as it is healthy, like that of a shard handler.
     Always,
 }
 
-/// Bounds that a manifest may set for one workload; what is left out has the host's default.
+/// Limits that a manifest may set for a workload. Omitted limits use the host's defaults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorkloadLimits {
-    /// How long one call may compute, in milliseconds of the guest's own running time.
+    /// Maximum compute time of one call, counting only the guest's own running time.
     pub deadline_ms: Option<u32>,
-    /// Linear memory of one instance, in bytes.
+    /// Maximum linear memory of one instance.
     pub memory_bytes: Option<u64>,
-    /// Elements of all tables of one instance.
+    /// Maximum total table elements of one instance.
     pub table_elements: Option<u32>,
-    /// The body of one reply, in bytes.
+    /// Maximum body size of one reply.
     pub reply_bytes: Option<u64>,
-    /// What one instance may log, in bytes per second.
+    /// Maximum log output of one instance.
     pub log_bytes_per_s: Option<u32>,
-    /// A key of the workload's state, in bytes.
+    /// Maximum size of a key in the workload's state.
     pub key_bytes: Option<u32>,
-    /// A value of the workload's state, in bytes.
+    /// Maximum size of a value in the workload's state.
     pub value_bytes: Option<u32>,
-    /// Keys that one call may change.
+    /// Maximum number of keys that one call may change.
     pub changes: Option<u32>,
-    /// What one call may change altogether, keys and values, in bytes.
+    /// Maximum bytes of keys and values that one call may change.
     pub batch_bytes: Option<u64>,
-    /// What the workload may keep on one shard, keys and values, in bytes.
+    /// Maximum bytes of keys and values that the workload may store on one shard.
     pub state_bytes: Option<u64>,
 }

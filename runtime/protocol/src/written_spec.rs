@@ -1,7 +1,7 @@
-//! The frozen form of a [`WorkloadSpec`]: that of the control log, and of the versions that a backup keeps.
+//! The frozen encoding of a [`WorkloadSpec`], used in the control log and for the versions in a backup.
 //!
-//! Its fields are encoded by position, so there are six for good. Every other setting is a word among the
-//! grants.
+//! Fields are encoded by position, so there will always be exactly six. Every other setting is encoded as a
+//! string in the list of grants.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::digest::Digest;
 use crate::grant::Grant;
-use crate::workload::{HttpSpec, Setting, WorkloadLimits, WorkloadSpec};
+use crate::workload::{DeploySetting, HttpSpec, WorkloadLimits, WorkloadSpec};
 
 #[derive(Serialize, Deserialize)]
-struct WrittenSpec {
+struct FrozenSpec {
     component: Digest,
     shard_function: Option<Digest>,
     config: BTreeMap<String, String>,
@@ -22,33 +22,42 @@ struct WrittenSpec {
     grants: Vec<String>,
 }
 
-/// Writes the frozen form, whatever the format.
-pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, to: S) -> Result<S::Ok, S::Error> {
+/// Serializes the frozen form, in any format.
+pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Result<S::Ok, S::Error> {
     let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec.clone();
     let settings = spec.settings();
-    let grants = grants.iter().map(Grant::to_string).chain(settings.iter().map(Setting::word)).collect();
-    WrittenSpec { component, shard_function, config, limits, http, grants }.serialize(to)
+    let grants =
+        grants.iter().map(Grant::to_string).chain(settings.iter().map(DeploySetting::encode)).collect();
+    FrozenSpec { component, shard_function, config, limits, http, grants }.serialize(serializer)
 }
 
-/// Reads the frozen form, whatever the format.
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadSpec, D::Error> {
-    let WrittenSpec { component, shard_function, config, limits, http, grants } =
-        WrittenSpec::deserialize(from)?;
-    let mut spec = WorkloadSpec { shard_function, config, limits, http, ..WorkloadSpec::of(component) };
-    grants.iter().try_for_each(|word| spec.take_word(word)).map_err(D::Error::custom)?;
+/// Deserializes the frozen form, in any format.
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<WorkloadSpec, D::Error> {
+    let FrozenSpec { component, shard_function, config, limits, http, grants } =
+        FrozenSpec::deserialize(deserializer)?;
+    let mut spec = WorkloadSpec { shard_function, config, limits, http, ..WorkloadSpec::new(component) };
+    grants.iter().try_for_each(|entry| spec.apply_entry(entry)).map_err(D::Error::custom)?;
     Ok(spec)
 }
 
-/// Text has every field by its name, and bytes have the frozen form.
+/// Human-readable formats use named fields. Binary formats use the frozen form.
 impl Serialize for WorkloadSpec {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        if to.is_human_readable() { WorkloadSpec::serialize(self, to) } else { serialize(self, to) }
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            WorkloadSpec::serialize(self, serializer)
+        } else {
+            serialize(self, serializer)
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for WorkloadSpec {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<WorkloadSpec, D::Error> {
-        if from.is_human_readable() { WorkloadSpec::deserialize(from) } else { deserialize(from) }
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<WorkloadSpec, D::Error> {
+        if deserializer.is_human_readable() {
+            WorkloadSpec::deserialize(deserializer)
+        } else {
+            deserialize(deserializer)
+        }
     }
 }
 
@@ -57,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_setting_is_a_word_behind_the_grants_and_reads_back() {
-        let words = [
+    fn settings_round_trip_as_grant_entries() {
+        let entries = [
             "call:billing",
             "state:object",
             "read-only:get",
@@ -70,11 +79,11 @@ mod tests {
             "origin:https://shop.example",
         ];
         let mut spec = WorkloadSpec::default();
-        words.iter().rev().for_each(|word| spec.take_word(word).unwrap());
+        entries.iter().rev().for_each(|entry| spec.apply_entry(entry).unwrap());
         assert_eq!(spec.grants.len(), 1);
         let bytes = postcard::to_stdvec(&spec).unwrap();
-        assert_eq!(postcard::from_bytes::<WrittenSpec>(&bytes).unwrap().grants, words);
+        assert_eq!(postcard::from_bytes::<FrozenSpec>(&bytes).unwrap().grants, entries);
         assert_eq!(postcard::from_bytes::<WorkloadSpec>(&bytes).unwrap(), spec);
-        assert!(spec.take_word("colour:blue").is_err());
+        assert!(spec.apply_entry("colour:blue").is_err());
     }
 }

@@ -1,5 +1,5 @@
-//! Which shards try a new version of a workload first: a share of them, chosen by workload and version, from
-//! each owner in proportion to what it owns.
+//! Chooses the shards that run a canary. The choice depends on the workload and version, and takes shards
+//! from each owner in proportion to how many it owns.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,38 +15,38 @@ use crate::map::ShardMap;
 const PER_PERCENT: f64 = 10_000.0;
 const WHOLE: u32 = 1_000_000;
 
-/// A part of all shards: more than nothing, less than all. Reads and writes as people do: `5%`.
+/// A fraction of all shards, strictly between none and all. Its text form is a percentage: `5%`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Share {
+pub struct CanaryShare {
     millionths: u32,
 }
 
-/// The text names no share.
+/// The text is not a valid canary percentage.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid canary percentage {text:?}: expected a percentage above 0 and below 100, such as 5% or 0.5%"
 )]
-pub struct BadShare {
+pub struct ParseShareError {
     text: String,
 }
 
-impl Share {
-    /// How many of this many shards that is: the nearest number, but at least one, and not all if there are
-    /// two or more.
-    pub fn of(self, shards: u32) -> u32 {
+impl CanaryShare {
+    /// Returns this share of `shards`, rounded to the nearest integer. The result is at least 1, and less
+    /// than `shards` if there are two or more.
+    pub fn shard_count(self, shards: u32) -> u32 {
         let nearest =
             (u64::from(shards) * u64::from(self.millionths) + u64::from(WHOLE / 2)) / u64::from(WHOLE);
-        let most = shards.saturating_sub(1).max(1);
-        u32::try_from(nearest).unwrap_or(most).clamp(1, most)
+        let max = shards.saturating_sub(1).max(1);
+        u32::try_from(nearest).unwrap_or(max).clamp(1, max)
     }
 }
 
-impl FromStr for Share {
-    type Err = BadShare;
+impl FromStr for CanaryShare {
+    type Err = ParseShareError;
 
-    fn from_str(text: &str) -> Result<Share, BadShare> {
-        let bad = || BadShare { text: text.to_owned() };
+    fn from_str(text: &str) -> Result<CanaryShare, ParseShareError> {
+        let bad = || ParseShareError { text: text.to_owned() };
         let number = text.strip_suffix('%').unwrap_or(text);
         let plain = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         let percent: f64 = number.parse().ok().filter(|_| plain).ok_or_else(bad)?;
@@ -54,52 +54,52 @@ impl FromStr for Share {
         if millionths < 1.0 || millionths >= f64::from(WHOLE) {
             return Err(bad());
         }
-        Ok(Share { millionths: millionths as u32 })
+        Ok(CanaryShare { millionths: millionths as u32 })
     }
 }
 
-impl TryFrom<String> for Share {
-    type Error = BadShare;
+impl TryFrom<String> for CanaryShare {
+    type Error = ParseShareError;
 
-    fn try_from(text: String) -> Result<Share, BadShare> {
+    fn try_from(text: String) -> Result<CanaryShare, ParseShareError> {
         text.parse()
     }
 }
 
-impl From<Share> for String {
-    fn from(share: Share) -> String {
+impl From<CanaryShare> for String {
+    fn from(share: CanaryShare) -> String {
         share.to_string()
     }
 }
 
-impl fmt::Display for Share {
+impl fmt::Display for CanaryShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}%", f64::from(self.millionths) / PER_PERCENT)
     }
 }
 
-/// Chooses the shards, in ascending order: the same for the same map, share, workload and version.
-pub fn choose(map: &ShardMap, share: Share, workload: &str, version: u64) -> Vec<ShardId> {
+/// Returns the canary's shards in ascending order. The result is deterministic in the arguments.
+pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) -> Vec<ShardId> {
     let mut by_owner: BTreeMap<Option<NodeId>, Vec<(u64, ShardId)>> = BTreeMap::new();
-    let mut drawn_by = [workload.as_bytes(), &version.to_le_bytes()].concat();
-    let fixed = drawn_by.len();
+    let mut hash_input = [workload.as_bytes(), &version.to_le_bytes()].concat();
+    let fixed = hash_input.len();
     for shard in map.shards() {
-        drawn_by.truncate(fixed);
-        drawn_by.extend(shard.0.to_le_bytes());
-        by_owner.entry(map.owner(shard)).or_default().push((hash(&drawn_by), shard));
+        hash_input.truncate(fixed);
+        hash_input.extend(shard.0.to_le_bytes());
+        by_owner.entry(map.owner(shard)).or_default().push((hash(&hash_input), shard));
     }
     let mut order: Vec<(u64, u64, ShardId)> = Vec::with_capacity(map.shards().len());
     for shards in by_owner.values_mut() {
         shards.sort_unstable();
         let count = shards.len() as u64;
-        for (rank, (drawn, shard)) in (0_u64..).zip(shards.iter()) {
-            // The shard's place in its owner's own list, in parts of 2^32. So the first part of all lists
-            // together takes the same share from each.
-            order.push((((2 * rank + 1) << 31) / count, *drawn, *shard));
+        for (rank, (shard_hash, shard)) in (0_u64..).zip(shards.iter()) {
+            // The shard's relative rank in its owner's list, scaled to 2^32. Any prefix of the merged list
+            // then takes the same share from each owner.
+            order.push((((2 * rank + 1) << 31) / count, *shard_hash, *shard));
         }
     }
     order.sort_unstable();
-    let wanted = share.of(map.shard_count()) as usize;
+    let wanted = share.shard_count(map.shard_count()) as usize;
     let mut chosen: Vec<ShardId> = order.into_iter().take(wanted).map(|(_, _, shard)| shard).collect();
     chosen.sort_unstable();
     chosen
@@ -110,11 +110,11 @@ mod tests {
     use super::*;
     use crate::ids::{DiskId, Epoch, Replica};
 
-    fn share(text: &str) -> Share {
+    fn share(text: &str) -> CanaryShare {
         text.parse().unwrap()
     }
 
-    /// Shard s is owned by node 1, 2 or 3: half of them by the first.
+    /// Returns a map in which node 1 owns half of the shards, and nodes 2 and 3 a quarter each.
     fn map(shards: u32) -> ShardMap {
         let mut map = ShardMap::new(shards);
         for shard in 0..shards {
@@ -126,36 +126,43 @@ mod tests {
     }
 
     #[test]
-    fn a_share_reads_as_a_percentage_and_back() {
-        for (text, shown, of_1024) in
+    fn share_round_trips_as_percentage() {
+        for (text, formatted, of_1024) in
             [("5%", "5%", 51), ("5", "5%", 51), ("0.5%", "0.5%", 5), ("99.99%", "99.99%", 1023)]
         {
-            assert_eq!((share(text).to_string().as_str(), share(text).of(1024)), (shown, of_1024));
+            assert_eq!(
+                (share(text).to_string().as_str(), share(text).shard_count(1024)),
+                (formatted, of_1024)
+            );
         }
         for bad in ["", "%", "0%", "100%", "-5%", "5%%", "nan", "inf", "1e1", "0.00001%", "5 %"] {
-            assert!(bad.parse::<Share>().is_err(), "{bad}");
+            assert!(bad.parse::<CanaryShare>().is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn a_share_is_one_shard_at_least_and_leaves_one() {
-        assert_eq!(share("0.01%").of(16), 1);
-        assert_eq!(share("99%").of(16), 15);
-        assert_eq!((share("99%").of(2), share("99%").of(1)), (1, 1));
+    fn share_is_never_none_or_all() {
+        assert_eq!(share("0.01%").shard_count(16), 1);
+        assert_eq!(share("99%").shard_count(16), 15);
+        assert_eq!((share("99%").shard_count(2), share("99%").shard_count(1)), (1, 1));
     }
 
     #[test]
-    fn each_owner_gives_in_proportion_to_what_it_owns() {
+    fn owners_contribute_proportionally() {
         let map = map(1024);
         let chosen = choose(&map, share("5%"), "w", 2);
         assert_eq!(chosen.len(), 51);
         assert!(chosen.is_sorted());
-        let of = |node| chosen.iter().filter(|shard| map.owner(**shard) == Some(NodeId(node))).count();
-        assert!((25..=26).contains(&of(1)) && (12..=13).contains(&of(2)) && (12..=13).contains(&of(3)));
+        let owned_by = |node| chosen.iter().filter(|shard| map.owner(**shard) == Some(NodeId(node))).count();
+        assert!(
+            (25..=26).contains(&owned_by(1))
+                && (12..=13).contains(&owned_by(2))
+                && (12..=13).contains(&owned_by(3))
+        );
     }
 
     #[test]
-    fn another_version_tries_other_shards_and_the_same_one_the_same() {
+    fn choice_depends_on_workload_and_version() {
         let map = map(1024);
         let chosen = |name, version| choose(&map, share("5%"), name, version);
         assert_eq!(chosen("w", 2), chosen("w", 2));

@@ -1,25 +1,25 @@
-//! What a proposal changes for one shard.
+//! A proposal's change to one shard.
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::ids::{Epoch, NodeId, Replica, ShardId};
 
-/// The replicas of one shard; three are inline, as that is what most clusters keep.
+/// The replicas of one shard. Three are stored inline, because most clusters use that many.
 pub type Replicas = SmallVec<[Replica; 3]>;
 
 /// One shard's new owner and replicas, and the committed epoch that they build on.
 ///
-/// A proposal is a list of changes, at most one for each shard. Its own epoch is the control-log index at
-/// which it stands, so it is not part of it.
+/// A proposal is a list of changes, at most one per shard. Its epoch is its index in the control log, and so
+/// is not stored in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Change {
-    /// The shard.
     pub shard: ShardId,
-    /// The committed epoch that the change builds on; where another one is committed, the change is void.
+    /// The committed epoch that the change builds on. If a different epoch is committed, the change has no
+    /// effect.
     pub base: Epoch,
-    /// The node that is to own the shard; it has one of the replicas.
+    /// The new owner, which must hold one of the replicas.
     pub owner: NodeId,
-    /// The replicas that the shard is to have, on distinct nodes.
+    /// The new replicas, on distinct nodes.
     pub replicas: Replicas,
 }

@@ -1,29 +1,30 @@
-//! The time by which timers are due: the one in the middle of what the members' wall clocks show.
+//! Cluster time, which determines when timers are due: the median of the members' wall clocks.
 //!
-//! It says when something happens, never who may do it or whether: for that there are epochs and leases.
+//! It decides only when something happens. Whether it may happen, and on which node, is decided by epochs and
+//! leases.
 
 use crate::protocol::rules::{Rule, Rules};
 
-/// The cluster's time by the clocks of those members who have told theirs, the own one first, as they show at one moment;
-/// none before a majority of the members has.
+/// Computes the cluster time from simultaneous `readings` of the members' clocks, this node's first. Returns
+/// `None` without readings from a majority.
 ///
-/// One clock that is wrong changes nothing (rule 32). Of an even number the earlier of the two in the middle counts: what
-/// is late can be mended, what is early cannot.
+/// One wrong clock has no effect (rule 32). With an even number of readings, the earlier of the middle two is
+/// used, because a late run can be made up for but an early one cannot be undone.
 ///
-/// Clocks that have not told could move the middle either way. Within these bounds the time stays what the node has
-/// `counted` since it asked last.
-pub fn agreed(rules: impl Rules, members: usize, told: &[u64], counted: Option<u64>) -> Option<u64> {
+/// Missing readings could move the median either way. Within the range that they allow, the result is
+/// `extrapolated`, the time that the node has counted forward since its last poll.
+pub fn median(rules: impl Rules, members: usize, readings: &[u64], extrapolated: Option<u64>) -> Option<u64> {
     if !rules.holds(Rule::ClockOfMostMembers) {
-        return told.first().copied();
+        return readings.first().copied();
     }
-    if told.len() <= members / 2 {
+    if readings.len() <= members / 2 {
         return None;
     }
-    let mut sorted = told.to_vec();
+    let mut sorted = readings.to_vec();
     sorted.sort_unstable();
-    let Some(counted) = counted else { return sorted.get((sorted.len() - 1) / 2).copied() };
-    let (middle, missing) = (members.saturating_sub(1) / 2, members.saturating_sub(told.len()));
-    Some(counted.clamp(sorted[middle - missing], sorted[middle]))
+    let Some(extrapolated) = extrapolated else { return sorted.get((sorted.len() - 1) / 2).copied() };
+    let (middle, missing) = (members.saturating_sub(1) / 2, members.saturating_sub(readings.len()));
+    Some(extrapolated.clamp(sorted[middle - missing], sorted[middle]))
 }
 
 #[cfg(test)]
@@ -32,26 +33,26 @@ mod tests {
     use crate::protocol::rules::AllRules;
 
     #[test]
-    fn one_wrong_clock_changes_nothing() {
+    fn one_wrong_clock_is_ignored() {
         for wrong in [0, 1_000_000] {
-            let time = agreed(AllRules, 3, &[wrong, 5_000, 5_002], None).unwrap();
+            let time = median(AllRules, 3, &[wrong, 5_000, 5_002], None).unwrap();
             assert!((5_000..=5_002).contains(&time), "{time}");
         }
-        assert_eq!(agreed(AllRules, 2, &[5_000, 1_000_000], None), Some(5_000));
+        assert_eq!(median(AllRules, 2, &[5_000, 1_000_000], None), Some(5_000));
     }
 
     #[test]
-    fn a_minority_cannot_tell_the_time() {
-        assert_eq!([1, 2].map(|members| agreed(AllRules, members, &[7], None)), [Some(7), None]);
-        assert_eq!(agreed(AllRules, 5, &[7, 7], None), None);
-        assert_eq!(agreed(AllRules, 4, &[7, 7], None), None);
+    fn requires_a_majority() {
+        assert_eq!([1, 2].map(|members| median(AllRules, members, &[7], None)), [Some(7), None]);
+        assert_eq!(median(AllRules, 5, &[7, 7], None), None);
+        assert_eq!(median(AllRules, 4, &[7, 7], None), None);
     }
 
     #[test]
-    fn a_wrong_clock_changes_nothing_while_another_member_is_away() {
+    fn tolerates_wrong_clock_with_missing_member() {
         for wrong in [0, 1_000_000] {
-            assert_eq!(agreed(AllRules, 3, &[wrong, 5_000], Some(5_000)), Some(5_000));
+            assert_eq!(median(AllRules, 3, &[wrong, 5_000], Some(5_000)), Some(5_000));
         }
-        assert_eq!(agreed(AllRules, 3, &[70, 71], Some(5_000)), Some(71), "most clocks were set");
+        assert_eq!(median(AllRules, 3, &[70, 71], Some(5_000)), Some(71), "most clocks were set");
     }
 }

@@ -1,7 +1,7 @@
-//! Names of things: nodes, disks, shards, epochs and places in a log.
+//! Identifiers of nodes, disks, shards, epochs and log positions.
 //!
-//! Random identities (`NodeId`, `DiskId`, `ClusterId`) read as 16 hexadecimal digits wherever a person or a
-//! program outside sees them, and travel as plain integers between nodes. Everything else counts from zero.
+//! Random IDs (`NodeId`, `DiskId`, `ClusterId`) are shown to users and external programs as 16 hexadecimal
+//! digits, and are sent between nodes as plain integers. All other IDs count from zero.
 
 mod hex;
 
@@ -12,76 +12,75 @@ use serde::{Deserialize, Serialize};
 
 pub use hex::ParseIdError;
 
-/// One node process and its data directory; random, kept on disk, never reused.
+/// Identifies a node and its data directory. Random, stored on disk, and never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(#[serde(with = "hex")] pub u64);
 
-/// The logs of one data directory; random, created with them, so that a wiped disk is a new replica.
+/// Identifies the logs in one data directory. Generated randomly with them, so that a wiped disk is a new
+/// replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct DiskId(#[serde(with = "hex")] pub u64);
 
-/// One cluster; random, made at bootstrap.
+/// Identifies a cluster. Generated randomly at bootstrap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(#[serde(with = "hex")] pub u64);
 
-/// A shard, `0..shard_count`.
+/// A shard number in `0..shard_count`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ShardId(pub u32);
 
-/// The control-log index of the proposal that set a shard's owner and replicas; 0 is "never set".
+/// The control log index of the proposal that set a shard's owner and replicas. 0 means never set.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
-/// A place in a shard log, counted on across epochs; the first entry is at 1, and 0 is "before the first".
+/// A position in a shard log, continuing across epochs. The first entry is at 1, and 0 means before the
+/// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Position(pub u64);
 
-/// How often a node has started from its data directory; the first start is 1.
+/// The number of times a node has started from its data directory. The first start is 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Boot(pub u64);
 
-/// A term of the control group's leader.
+/// A Raft term.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Term(pub u64);
 
 impl ShardId {
-    /// The shard as an index into a table with one row per shard.
+    /// Returns the shard as an index into a table with one row per shard.
     pub fn index(self) -> usize {
         self.0 as usize
     }
 }
 
 impl Position {
-    /// The place after this one.
+    /// Returns the next position.
     #[must_use]
     pub fn next(self) -> Position {
         Position(self.0 + 1)
     }
 }
 
-/// One copy of a shard log: the node that keeps it, and the disk it is on.
+/// One copy of a shard log, identified by its node and disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Replica {
-    /// The node that keeps the copy.
     pub node: NodeId,
-    /// The disk that the copy is on.
     pub disk: DiskId,
 }
 
-/// The last entry that a replica holds; ordered by stamp, then by position.
+/// The last entry of a replica's log. Ordered by stamp, then by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Tail {
-    /// The epoch under which the entry was written.
+    /// The epoch in which the entry was written.
     pub stamp: Epoch,
-    /// Where the entry stands.
     pub position: Position,
 }
 
@@ -111,37 +110,37 @@ impl FromStr for ClusterId {
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::show(self.0, f)
+        hex::format(self.0, f)
     }
 }
 
 impl fmt::Debug for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::show(self.0, f)
+        hex::format(self.0, f)
     }
 }
 
 impl fmt::Display for DiskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::show(self.0, f)
+        hex::format(self.0, f)
     }
 }
 
 impl fmt::Debug for DiskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::show(self.0, f)
+        hex::format(self.0, f)
     }
 }
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::show(self.0, f)
+        hex::format(self.0, f)
     }
 }
 
 impl fmt::Debug for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::show(self.0, f)
+        hex::format(self.0, f)
     }
 }
 
@@ -210,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_read_as_sixteen_hex_digits_and_back() {
+    fn ids_round_trip_as_hex() {
         let node = NodeId(0xab);
         assert_eq!(node.to_string(), "00000000000000ab");
         assert_eq!("00000000000000ab".parse(), Ok(node));

@@ -1,40 +1,41 @@
-//! Whether an instance may run somewhere else: it may remember what it has seen.
+//! Decides whether an instance may be reused on another shard or in another epoch, given that its memory may
+//! hold state that it has read.
 
 use crate::ids::{Epoch, ShardId};
 use crate::protocol::rules::{Rule, Rules};
 
-/// Whether an instance may run somewhere.
+/// Whether an instance may be reused on a given shard and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fits {
-    /// It may.
+pub enum Reusability {
     Yes,
-    /// It may once more is committed.
+    /// Only after more of the log is committed.
     NotYet,
-    /// What it has seen never was.
+    /// It has seen writes that will never be committed.
     Never,
 }
 
-/// How it stands with what an instance has seen last.
+/// The commit status of the state that an instance saw last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Memory {
-    /// Of which shard that was, under which epoch.
-    pub of: (ShardId, Epoch),
-    /// Whether all of it is committed.
+pub struct InstanceMemory {
+    /// The shard and epoch of that state.
+    pub source: (ShardId, Epoch),
+    /// Whether all of that state is committed.
     pub is_committed: bool,
-    /// Whether the epoch is over: no more of it will be.
-    pub is_over: bool,
+    /// Whether the epoch has ended, so that no more of it will be committed.
+    pub is_epoch_over: bool,
 }
 
-impl Memory {
-    /// Where its shard goes on, a reply waits for all that the instance has seen. Elsewhere nobody would: what was never
-    /// committed must not be remembered there (rule 29).
-    pub fn fits(self, rules: impl Rules, at: (ShardId, Epoch)) -> Fits {
-        if self.of == at || self.is_committed || !rules.holds(Rule::MemoryOfCommitted) {
-            Fits::Yes
-        } else if self.is_over {
-            Fits::Never
+impl InstanceMemory {
+    /// Decides whether the instance may run on `target`. On the same shard and epoch, a reply waits for
+    /// everything that the instance has seen. Elsewhere it would not, so uncommitted state must not be
+    /// carried there (rule 29).
+    pub fn reusability(self, rules: impl Rules, target: (ShardId, Epoch)) -> Reusability {
+        if self.source == target || self.is_committed || !rules.holds(Rule::MemoryOfCommitted) {
+            Reusability::Yes
+        } else if self.is_epoch_over {
+            Reusability::Never
         } else {
-            Fits::NotYet
+            Reusability::NotYet
         }
     }
 }

@@ -1,29 +1,30 @@
-//! The pure core of Shardloom: who owns which shard, and how that changes.
+//! The pure core of Shardloom: shard ownership, and how it changes.
 //!
-//! It must never know a clock, a socket, a disk, a task or a random number: all of these are arguments.
+//! This crate must never depend on clocks, sockets, disks, tasks or randomness. All of these are passed in as
+//! arguments.
 //!
 //! In reading order:
-//! - [`ids`]: names of things.
-//! - [`key`]: from a key to its shard.
-//! - [`map`]: from a shard to its owner and replicas, each under an epoch.
-//! - [`change`]: what a proposal sets anew.
-//! - [`map_codec`]: both of them as bytes.
-//! - [`canary`]: which shards try a new version first.
-//! - [`plan`]: which changes are wanted, given the members and the weights.
+//! - [`ids`]: node, shard and log identifiers.
+//! - [`key`]: maps a key to its shard.
+//! - [`map`]: maps a shard to its owner, replicas and epoch.
+//! - [`change`]: the changes in a proposal.
+//! - [`map_codec`]: the encoding of maps and changes.
+//! - [`canary`]: chooses the shards that run a new version first.
+//! - [`plan`]: computes the desired changes from the members and weights.
 //! - [`tolerance`]: which failures the cluster survives.
-//! - [`route`]: what a node does with a request, given what it knows.
-//! - [`protocol`]: how the map changes and logs are kept, as step functions.
-//! - [`founding`]: how machines agree on their first cluster.
-//! - [`requests`]: which requests a shard has carried out.
+//! - [`route`]: routes a request from a node's local knowledge.
+//! - [`protocol`]: map changes and log replication, as step functions.
+//! - [`bootstrap`]: how machines agree on their first cluster.
+//! - [`requests`]: which requests a shard has executed.
 //! - [`tasks`]: which task runs a workload's calls on a shard.
-//! - [`instances`]: where an instance may run that remembers something.
-//! - [`timers`]: when the state's own calls run, by [`cluster_time`].
-//! - [`messages`]: by what names each message arrives once.
+//! - [`instances`]: where an instance may be reused, given the state it has seen.
+//! - [`timers`]: when timers run, according to [`cluster_time`].
+//! - [`messages`]: the message names that provide exactly-once delivery.
 
+pub mod bootstrap;
 pub mod canary;
 pub mod change;
 pub mod cluster_time;
-pub mod founding;
 pub mod ids;
 pub mod instances;
 pub mod key;

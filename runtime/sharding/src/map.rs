@@ -1,7 +1,7 @@
-//! From a shard to its owner and replicas, each under the epoch that set them.
+//! The shard map: each shard's owner and replicas, and the epoch that set them.
 //!
-//! One dense row per shard, so that the lookup on every request's path is one row and one table entry. Nodes
-//! and disks have long random names; a row holds 16-bit slots of a table instead (`table`).
+//! There is one dense row per shard, so the lookup on every request reads one row and one table entry. Node
+//! and disk IDs are long, so a row stores 16-bit slots of a table instead (`table`).
 
 mod table;
 
@@ -9,106 +9,89 @@ use std::fmt;
 
 use crate::ids::{Epoch, NodeId, Replica, ShardId};
 use table::ReplicaTable;
-pub(crate) use table::{SLOTS_MAX, Slot, Uses};
+pub(crate) use table::{SLOTS_MAX, ShardCounts, Slot};
 
-/// The most shards that a cluster may be created with. A map entry of the control log stays in the hundreds
-/// of kilobytes.
+/// Maximum number of shards in a cluster. This keeps a map entry in the control log to hundreds of kilobytes.
 pub const SHARD_COUNT_MAX: u32 = 65_536;
 
-/// The most replicas of one shard: two of five may fail. A row keeps them inline.
+/// Maximum number of replicas per shard. Five tolerate two failures. A row stores them inline.
 pub const REPLICAS_MAX: usize = 5;
 
-/// The caller's epoch of a shard is not the one of this map.
+/// The caller's epoch for a shard differs from this map's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the shard is at epoch {current}")]
-pub struct Stale {
-    /// The epoch of the map; 0 if the shard has never been set, or is none of the cluster's.
+pub struct StaleEpoch {
+    /// The shard's epoch in this map, or 0 if it was never set or does not exist.
     pub current: Epoch,
 }
 
-/// A map cannot contain this; the map is unchanged.
+/// An invalid assignment. The map is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignError {
-    /// The shard is not below the shard count.
+    /// The shard number is out of range.
     #[error("shard {shard} does not exist: the cluster has {shard_count} shards")]
-    UnknownShard {
-        /// The shard asked for.
-        shard: ShardId,
-        /// The cluster's shard count.
-        shard_count: u32,
-    },
+    UnknownShard { shard: ShardId, shard_count: u32 },
     /// More replicas than [`REPLICAS_MAX`].
     #[error("shard {shard} has {replicas} replicas; the limit is {REPLICAS_MAX}")]
     TooManyReplicas {
-        /// The shard.
         shard: ShardId,
-        /// How many were given.
+        /// The number of replicas given.
         replicas: usize,
     },
-    /// Two replicas on one node fail together, so they are not two.
+    /// Two replicas are on the same node, and would fail together.
     #[error("shard {shard} has two replicas on node {node}")]
     TwoReplicasOnNode {
-        /// The shard.
         shard: ShardId,
-        /// The node that was named twice.
+        /// The duplicate node.
         node: NodeId,
     },
-    /// The owner has none of the replicas.
+    /// The owner holds none of the replicas.
     #[error("shard {shard} has no replica on its owner {owner}")]
-    OwnerWithoutReplica {
-        /// The shard.
-        shard: ShardId,
-        /// The owner asked for.
-        owner: NodeId,
-    },
-    /// One proposal sets a shard once.
+    OwnerWithoutReplica { shard: ShardId, owner: NodeId },
+    /// A proposal may assign each shard only once.
     #[error("shard {shard} is assigned twice")]
-    ShardTwice {
-        /// The shard.
-        shard: ShardId,
-    },
-    /// The map names as many different replicas as 16 bits can tell apart.
+    ShardTwice { shard: ShardId },
+    /// The map already has as many distinct replicas as 16-bit slots allow.
     #[error("the shard map has reached its limit of {SLOTS_MAX} node and disk pairs")]
     TableFull,
 }
 
-/// One shard: `replicas[..replica_count]` are slots of the table, the owner's first, the others in ascending
-/// order of their replicas. With a single valid order, equal maps have equal bytes.
+/// One shard's assignment. `replicas[..replica_count]` are table slots: the owner's first, then the others in
+/// ascending order of their replicas. Because only one order is valid, equal maps have equal bytes.
 #[derive(Clone, Copy)]
-pub(crate) struct Row {
+pub(crate) struct MapRow {
     pub(crate) epoch: Epoch,
     pub(crate) replicas: [Slot; REPLICAS_MAX],
     pub(crate) owner: Slot,
     pub(crate) replica_count: u8,
 }
 
-impl Row {
-    pub(crate) const UNSET: Row =
-        Row { epoch: Epoch(0), replicas: [Slot::NONE; REPLICAS_MAX], owner: Slot::NONE, replica_count: 0 };
+impl MapRow {
+    pub(crate) const UNSET: MapRow =
+        MapRow { epoch: Epoch(0), replicas: [Slot::NONE; REPLICAS_MAX], owner: Slot::NONE, replica_count: 0 };
 
     pub(crate) fn slots(&self) -> &[Slot] {
         &self.replicas[..usize::from(self.replica_count)]
     }
 }
 
-/// Who owns each shard, and who keeps its log.
+/// The owner and replicas of each shard.
 #[derive(Clone)]
 pub struct ShardMap {
-    rows: Vec<Row>,
+    rows: Vec<MapRow>,
     table: ReplicaTable,
 }
 
 impl ShardMap {
-    /// Makes the map of a new cluster: no shard has ever been set.
+    /// Creates the map of a new cluster, in which no shard is assigned.
     ///
     /// # Panics
-    /// If the count is above [`SHARD_COUNT_MAX`]; whoever creates a cluster checks it.
+    /// If the count is above [`SHARD_COUNT_MAX`]. The caller must check it when it creates a cluster.
     pub fn new(shard_count: u32) -> ShardMap {
         assert!(shard_count <= SHARD_COUNT_MAX, "{shard_count} shards, of at most {SHARD_COUNT_MAX}");
-        ShardMap { rows: vec![Row::UNSET; shard_count as usize], table: ReplicaTable::default() }
+        ShardMap { rows: vec![MapRow::UNSET; shard_count as usize], table: ReplicaTable::default() }
     }
 
-    /// Returns how many shards the cluster has.
     pub fn shard_count(&self) -> u32 {
         self.rows.len() as u32
     }
@@ -118,19 +101,18 @@ impl ShardMap {
         (0..self.shard_count()).map(ShardId)
     }
 
-    /// Returns the owner, if this epoch is the shard's: the check that every request passes.
+    /// Returns the shard's owner if `epoch` is current. Every request goes through this check.
     ///
-    /// # Errors
-    /// [`Stale`] with the shard's epoch, where it is another one or the shard has no owner.
+    /// Fails with the shard's epoch if that differs, or if the shard has no owner.
     #[inline]
-    pub fn lookup(&self, shard: ShardId, epoch: Epoch) -> Result<NodeId, Stale> {
+    pub fn lookup(&self, shard: ShardId, epoch: Epoch) -> Result<NodeId, StaleEpoch> {
         match self.rows.get(shard.index()) {
             Some(row) if row.epoch == epoch => match self.table.get(row.owner) {
                 Some(owner) => Ok(owner.node),
-                None => Err(Stale { current: epoch }),
+                None => Err(StaleEpoch { current: epoch }),
             },
-            Some(row) => Err(Stale { current: row.epoch }),
-            None => Err(Stale { current: Epoch(0) }),
+            Some(row) => Err(StaleEpoch { current: row.epoch }),
+            None => Err(StaleEpoch { current: Epoch(0) }),
         }
     }
 
@@ -146,7 +128,7 @@ impl ShardMap {
         self.rows.get(shard.index()).and_then(|row| self.table.get(row.owner))
     }
 
-    /// Returns the epoch that set the shard; 0 if none has.
+    /// Returns the epoch that last assigned the shard, or 0 if none has.
     #[inline]
     pub fn epoch(&self, shard: ShardId) -> Epoch {
         self.rows.get(shard.index()).map_or(Epoch(0), |row| row.epoch)
@@ -154,7 +136,7 @@ impl ShardMap {
 
     /// Returns the shard's replicas: the owner's first, the others in ascending order.
     pub fn replicas(&self, shard: ShardId) -> impl ExactSizeIterator<Item = Replica> + '_ {
-        let slots = self.rows.get(shard.index()).map_or(&[][..], Row::slots);
+        let slots = self.rows.get(shard.index()).map_or(&[][..], MapRow::slots);
         slots.iter().map(|slot| self.table.at(*slot))
     }
 
@@ -163,28 +145,24 @@ impl ShardMap {
         self.table.iter().filter(|row| row.replica.node == node).map(|row| row.uses.owned).sum()
     }
 
-    /// How many shards a node has a replica of, on any disk.
+    /// Returns how many shards have a replica on the node, on any of its disks.
     pub fn held(&self, node: NodeId) -> u32 {
         self.table.iter().filter(|row| row.replica.node == node).map(|row| row.uses.held).sum()
     }
 
-    /// Returns every replica that the map names, with the shards it owns and the shards it holds, in
-    /// ascending order.
-    pub fn holders(&self) -> Vec<Holder> {
-        let mut holders: Vec<Holder> = self
+    /// Returns every replica in the map in ascending order, with the number of shards that it owns and holds.
+    pub fn holders(&self) -> Vec<ReplicaHolder> {
+        let mut holders: Vec<ReplicaHolder> = self
             .table
             .iter()
             .filter(|row| row.uses.held > 0)
-            .map(|row| Holder { replica: row.replica, owned: row.uses.owned, held: row.uses.held })
+            .map(|row| ReplicaHolder { replica: row.replica, owned: row.uses.owned, held: row.uses.held })
             .collect();
         holders.sort_unstable_by_key(|holder| holder.replica);
         holders
     }
 
-    /// Sets one shard. The replicas may come in any order.
-    ///
-    /// # Errors
-    /// [`AssignError`], and nothing has changed, if no map may hold this.
+    /// Assigns one shard. The replicas may be in any order. On error, the map is unchanged.
     pub fn assign(
         &mut self,
         shard: ShardId,
@@ -197,22 +175,22 @@ impl ShardMap {
             return Err(AssignError::UnknownShard { shard, shard_count });
         };
         let mut ordered = [Replica::default(); REPLICAS_MAX];
-        let ordered = in_order(shard, owner, replicas, &mut ordered)?;
+        let ordered = canonical_order(shard, owner, replicas, &mut ordered)?;
 
-        let mut next = Row { epoch, replica_count: ordered.len() as u8, ..Row::UNSET };
-        for (place, replica) in ordered.iter().enumerate() {
-            let known = row.slots().get(place).copied().filter(|slot| self.table.at(*slot) == *replica);
+        let mut next = MapRow { epoch, replica_count: ordered.len() as u8, ..MapRow::UNSET };
+        for (index, replica) in ordered.iter().enumerate() {
+            let known = row.slots().get(index).copied().filter(|slot| self.table.at(*slot) == *replica);
             let slot = match known.or_else(|| self.table.hold(*replica)) {
                 Some(slot) => slot,
                 None => {
-                    next.replicas[..place].iter().for_each(|taken| self.table.release(*taken));
+                    next.replicas[..index].iter().for_each(|taken| self.table.release(*taken));
                     return Err(AssignError::TableFull);
                 }
             };
             if known.is_some() {
-                self.table.hold_again(slot);
+                self.table.hold_slot(slot);
             }
-            next.replicas[place] = slot;
+            next.replicas[index] = slot;
         }
         if owner.is_some() {
             next.owner = next.replicas[0];
@@ -228,13 +206,13 @@ impl ShardMap {
         Ok(())
     }
 
-    /// Builds a map from rows whose slots are places in `replicas`, with how many shards each of these owns
-    /// and holds.
-    pub(crate) fn from_parts(rows: Vec<Row>, replicas: &[Replica], uses: &[Uses]) -> ShardMap {
+    /// Builds a map from rows whose slots are indices into `replicas`. `uses` has the shard counts of each
+    /// replica.
+    pub(crate) fn from_parts(rows: Vec<MapRow>, replicas: &[Replica], uses: &[ShardCounts]) -> ShardMap {
         ShardMap { rows, table: ReplicaTable::from_sorted(replicas, uses) }
     }
 
-    pub(crate) fn rows(&self) -> &[Row] {
+    pub(crate) fn rows(&self) -> &[MapRow] {
         &self.rows
     }
 
@@ -243,19 +221,19 @@ impl ShardMap {
     }
 }
 
-/// What a map says about one replica.
+/// The shard counts of one replica in a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct ReplicaHolder {
     /// The node and its disk.
     pub replica: Replica,
-    /// How many shards the node owns with this disk.
+    /// The number of shards that the node owns with this disk.
     pub owned: u32,
-    /// How many shards have a replica on it, those it owns included.
+    /// The number of shards that have a replica on this disk, including owned ones.
     pub held: u32,
 }
 
-/// Puts the owner's replica first and the others in ascending order, and checks that they can stand together.
-pub(crate) fn in_order<'a>(
+/// Sorts replicas with the owner's first and the others ascending, and validates the set.
+pub(crate) fn canonical_order<'a>(
     shard: ShardId,
     owner: Option<NodeId>,
     replicas: &[Replica],
@@ -270,14 +248,14 @@ pub(crate) fn in_order<'a>(
         return Err(AssignError::TwoReplicasOnNode { shard, node: twice[0].node });
     }
     if let Some(owner) = owner {
-        let place = ordered.iter().position(|replica| replica.node == owner);
-        let place = place.ok_or(AssignError::OwnerWithoutReplica { shard, owner })?;
-        ordered[..=place].rotate_right(1);
+        let index = ordered.iter().position(|replica| replica.node == owner);
+        let index = index.ok_or(AssignError::OwnerWithoutReplica { shard, owner })?;
+        ordered[..=index].rotate_right(1);
     }
     Ok(ordered)
 }
 
-/// Two maps are equal if they say the same of each shard, whatever changes led to them.
+/// Two maps are equal if they assign every shard identically, regardless of their history.
 impl PartialEq for ShardMap {
     fn eq(&self, other: &ShardMap) -> bool {
         self.shard_count() == other.shard_count()
@@ -293,9 +271,9 @@ impl Eq for ShardMap {}
 
 impl fmt::Debug for ShardMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self.shards().map(|shard| {
+        let entries = self.shards().map(|shard| {
             (shard, (self.epoch(shard), self.owner(shard), self.replicas(shard).collect::<Vec<_>>()))
         });
-        f.debug_map().entries(shown).finish()
+        f.debug_map().entries(entries).finish()
     }
 }

@@ -1,34 +1,34 @@
-//! The map and the changes of a proposal as bytes, for the control log and its snapshots.
+//! The encoding of the shard map and of a proposal's changes, for the control log and its snapshots.
 //!
-//! Random names stand once, in a table; shards refer to it by as few bits as its length needs. Numbers that
-//! lie close to each other (epochs, gaps between shards) are written as the smallest and the bits of what
-//! exceeds it. Little-endian throughout; a *varint* has seven bits a byte, the lowest first, with the top bit
-//! set in all bytes but the last.
+//! Random IDs are stored once, in a table, and shards refer to them with as few bits as the table's length
+//! needs. Numbers that are close together (epochs, gaps between shards) are stored as their minimum plus
+//! bit-packed offsets. Everything is little-endian. A *varint* has seven bits per byte, lowest first, with
+//! the top bit set in all bytes but the last.
 //!
 //! ```text
-//! map      "SLmp"  magic                        changes  "SLch"  magic
-//!          u8      format version: 1                     u8      format version: 1
-//!          varint  shard count                           varint  how many changes
-//!          table   of replicas                           table   of replicas
-//!          numbers epoch of each shard                   numbers shard of each change, less its place in the list
-//!          rows    one for each shard                    numbers base of each change
-//!          u32     CRC-32 of all before                  rows    one for each change
-//!                                                        u32     CRC-32 of all before
+//! map      "SLmp"  magic                     changes  "SLch"  magic
+//!          u8      format version: 1                  u8      format version: 1
+//!          varint  shard count                        varint  change count
+//!          table   of replicas                        table   of replicas
+//!          numbers epoch of each shard                numbers shard of each change, minus its list index
+//!          rows    one per shard                      numbers base of each change
+//!          u32     CRC-32 of the above                rows    one per change
+//!                                                     u32     CRC-32 of the above
 //!
-//! table    varint  how many, n                  numbers  varint  the smallest, m
-//!          n x     u64 node, u64 disk                    u8      b, the bits of the largest less m
-//!                  in ascending order                    bits    number - m, in b bits each
+//! table    varint  length, n                 numbers  varint  the minimum, m
+//!          n x     u64 node, u64 disk                 u8      b, the bit width of the maximum minus m
+//!                  in ascending order                 bits    number - m, in b bits each
 //!
-//! rows     u8      c, the columns: owner, others
-//!          bits    c places in the table for each row, in as many bits as n takes: the owner's replica (n: no owner), then
-//!                  the others in ascending order, then n up to c columns
+//! rows     u8      c, the number of columns: the owner and the others
+//!          bits    c table indices per row, each with the bit width of n: the owner's replica (n for no
+//!                  owner), then the others in ascending order, padded with n to c columns
 //!
-//! bits     fields follow each other from the lowest bit of a 64-bit word to its highest, and on in the next word;
-//!          unused bits of the last word are 0
+//! bits     fields are packed from the lowest bit of a 64-bit word to the highest, and continue in the next
+//!          word; unused bits of the last word are 0
 //! ```
 //!
-//! Equal maps have equal bytes. Decoding believes nothing: lengths are checked against the bytes there are
-//! before anything is allocated, and what no map may say is an error even under a matching checksum.
+//! Equal maps have equal bytes. The decoder trusts nothing: it checks lengths against the input before it
+//! allocates, and rejects invalid contents even if the checksum matches.
 
 mod bits;
 mod columns;
@@ -38,96 +38,87 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::change::Change;
 use crate::ids::{Epoch, Replica, ShardId};
-use crate::map::{AssignError, REPLICAS_MAX, Row, SHARD_COUNT_MAX, ShardMap, Slot, Uses, in_order};
-use columns::{COLUMNS_MAX, Names, Numbers, RowReader};
-use frame::{Kind, Reader, Writer};
+use crate::map::{
+    AssignError, MapRow, REPLICAS_MAX, SHARD_COUNT_MAX, ShardCounts, ShardMap, Slot, canonical_order,
+};
+use columns::{COLUMNS_MAX, NumberReader, ReplicaIndexer, RowReader};
+use frame::{FrameKind, FrameReader, FrameWriter};
 
-/// The bytes are no map, or no changes, of ours.
+/// The bytes are not a valid map or list of changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// The bytes end too early, or go on where they should end.
+    /// The input is truncated or has trailing bytes.
     #[error("the data is truncated or has trailing bytes (length {bytes})")]
     Length {
-        /// How many there are.
+        /// The length of the input.
         bytes: usize,
     },
-    /// The bytes are something else.
+    /// The magic number is wrong.
     #[error("not a shard map or a list of its changes")]
     Magic,
-    /// Another release wrote this.
+    /// The format version is not supported.
     #[error("format version {version} is not supported by this release")]
-    Version {
-        /// The version found.
-        version: u8,
-    },
-    /// The bytes are damaged.
+    Version { version: u8 },
+    /// The input is corrupt.
     #[error("the checksum does not match")]
     Checksum,
-    /// The checksum matches, and still no map may say this.
+    /// The checksum matches, but the contents are invalid.
     #[error("invalid contents: {what}")]
-    Impossible {
-        /// What is wrong.
-        what: &'static str,
-    },
+    Invalid { what: &'static str },
 }
 
-/// Writes a map.
 pub fn encode_map(map: &ShardMap) -> Vec<u8> {
-    let (table, places) = map.table().sorted();
+    let (table, indices) = map.table().sorted();
     let mut epochs = (u64::MAX, 0);
     let mut columns = 0;
     for row in map.rows() {
         epochs = (epochs.0.min(row.epoch.0), epochs.1.max(row.epoch.0));
         columns = columns.max(columns_of(row));
     }
-    let mut writer = Writer::new(Kind::Map);
+    let mut writer = FrameWriter::new(FrameKind::Map);
     writer.varint(map.rows().len() as u64);
     writer.table(&table);
     writer.numbers(epochs, map.rows().iter().map(|row| row.epoch.0));
     let none = table.len() as u16;
     match columns {
-        0 => write_rows::<0>(&mut writer, map.rows(), &places, none),
-        1 => write_rows::<1>(&mut writer, map.rows(), &places, none),
-        2 => write_rows::<2>(&mut writer, map.rows(), &places, none),
-        3 => write_rows::<3>(&mut writer, map.rows(), &places, none),
-        4 => write_rows::<4>(&mut writer, map.rows(), &places, none),
-        5 => write_rows::<5>(&mut writer, map.rows(), &places, none),
-        _ => write_rows::<COLUMNS_MAX>(&mut writer, map.rows(), &places, none),
+        0 => write_rows::<0>(&mut writer, map.rows(), &indices, none),
+        1 => write_rows::<1>(&mut writer, map.rows(), &indices, none),
+        2 => write_rows::<2>(&mut writer, map.rows(), &indices, none),
+        3 => write_rows::<3>(&mut writer, map.rows(), &indices, none),
+        4 => write_rows::<4>(&mut writer, map.rows(), &indices, none),
+        5 => write_rows::<5>(&mut writer, map.rows(), &indices, none),
+        _ => write_rows::<COLUMNS_MAX>(&mut writer, map.rows(), &indices, none),
     }
-    writer.close()
+    writer.finish()
 }
 
-fn write_rows<const C: usize>(writer: &mut Writer, rows: &[Row], places: &[u16], none: u16) {
-    let place = |slot: Slot| places.get(slot.index()).copied().unwrap_or(none);
-    let columns = |row: &Row| {
+fn write_rows<const C: usize>(writer: &mut FrameWriter, rows: &[MapRow], indices: &[u16], none: u16) {
+    let index = |slot: Slot| indices.get(slot.index()).copied().unwrap_or(none);
+    let columns = |row: &MapRow| {
         if row.owner != Slot::NONE || row.replica_count == 0 {
-            std::array::from_fn(|column| row.replicas.get(column).map_or(none, |slot| place(*slot)))
+            std::array::from_fn(|column| row.replicas.get(column).map_or(none, |slot| index(*slot)))
         } else {
-            // Without an owner, the replicas begin at the second column.
+            // Without an owner, the replicas start at the second column.
             let slot = |column: usize| column.checked_sub(1).and_then(|at| row.replicas.get(at));
-            std::array::from_fn::<u16, C, _>(|column| slot(column).map_or(none, |slot| place(*slot)))
+            std::array::from_fn::<u16, C, _>(|column| slot(column).map_or(none, |slot| index(*slot)))
         }
     };
     writer.rows(usize::from(none), rows.iter().map(columns));
 }
 
-/// How many columns a row takes: one more than its replicas if none of them is the owner's.
-fn columns_of(row: &Row) -> usize {
+/// Returns the number of columns that a row needs: one more than its replicas if it has no owner.
+fn columns_of(row: &MapRow) -> usize {
     let ownerless = row.owner == Slot::NONE && row.replica_count > 0;
     usize::from(row.replica_count) + usize::from(ownerless)
 }
 
-/// Reads a map.
-///
-/// # Errors
-/// [`CodecError`] for bytes that [`encode_map`] has not written.
 pub fn decode_map(bytes: &[u8]) -> Result<ShardMap, CodecError> {
-    let mut reader = Reader::open(Kind::Map, bytes)?;
+    let mut reader = FrameReader::open(FrameKind::Map, bytes)?;
     let shard_count = reader.count(SHARD_COUNT_MAX as usize, "too many shards")?;
     let table = reader.table()?;
     let epochs = reader.numbers(shard_count)?;
     let (columns, packed) = reader.rows(table.len(), shard_count)?;
-    reader.close()?;
+    reader.finish()?;
     match columns {
         0 => read_map::<0>(shard_count, epochs, packed, &table),
         1 => read_map::<1>(shard_count, epochs, packed, &table),
@@ -141,17 +132,17 @@ pub fn decode_map(bytes: &[u8]) -> Result<ShardMap, CodecError> {
 
 fn read_map<const C: usize>(
     shard_count: usize,
-    epochs: Numbers<'_>,
+    epochs: NumberReader<'_>,
     packed: &[u8],
     table: &[Replica],
 ) -> Result<ShardMap, CodecError> {
     let packed = RowReader::<C>::new(table, shard_count, packed);
-    let rows = if packed.all_plain() && epochs.all_fit() {
-        plain_rows(&packed, &epochs)
+    let rows = if packed.all_full() && epochs.all_fit() {
+        decode_full_rows(&packed, &epochs)
     } else {
-        careful_rows(shard_count, &packed, &epochs)?
+        decode_checked_rows(shard_count, &packed, &epochs)?
     };
-    let mut uses = vec![Uses::default(); table.len()];
+    let mut uses = vec![ShardCounts::default(); table.len()];
     for row in &rows {
         if let Some(uses) = uses.get_mut(row.owner.index()) {
             uses.owned += 1;
@@ -161,33 +152,34 @@ fn read_map<const C: usize>(
         }
     }
     if uses.iter().any(|uses| uses.held == 0) {
-        return Err(CodecError::Impossible { what: "unused entry in the replica table" });
+        return Err(CodecError::Invalid { what: "unused entry in the replica table" });
     }
     Ok(ShardMap::from_parts(rows, table, &uses))
 }
 
-/// Every row is an owner and others in as many columns as there are: nothing to look at row by row.
-fn plain_rows<const C: usize>(packed: &RowReader<C>, epochs: &Numbers<'_>) -> Vec<Row> {
-    let row = |(at, places): (usize, &[u16; C])| Row {
-        epoch: Epoch(epochs.at_fitting(at)),
-        replicas: std::array::from_fn(|column| places.get(column).map_or(Slot::NONE, |place| Slot(*place))),
-        owner: places.first().map_or(Slot::NONE, |place| Slot(*place)),
+/// The fast path, for when every row has an owner and fills all columns, so that no per-row checks are
+/// needed.
+fn decode_full_rows<const C: usize>(packed: &RowReader<C>, epochs: &NumberReader<'_>) -> Vec<MapRow> {
+    let row = |(at, indices): (usize, &[u16; C])| MapRow {
+        epoch: Epoch(epochs.at_unchecked(at)),
+        replicas: std::array::from_fn(|column| indices.get(column).map_or(Slot::NONE, |index| Slot(*index))),
+        owner: indices.first().map_or(Slot::NONE, |index| Slot(*index)),
         replica_count: C as u8,
     };
     let mut rows = Vec::with_capacity(packed.len());
-    rows.extend(packed.plain().enumerate().map(row));
+    rows.extend(packed.raw_rows().enumerate().map(row));
     rows
 }
 
-fn careful_rows<const C: usize>(
+fn decode_checked_rows<const C: usize>(
     shard_count: usize,
     packed: &RowReader<C>,
-    epochs: &Numbers<'_>,
-) -> Result<Vec<Row>, CodecError> {
-    let mut rows = vec![Row::UNSET; shard_count];
+    epochs: &NumberReader<'_>,
+) -> Result<Vec<MapRow>, CodecError> {
+    let mut rows = vec![MapRow::UNSET; shard_count];
     for (at, row) in rows.iter_mut().enumerate() {
         let (Some(epoch), Some(shape)) = (epochs.at(at), packed.row(at, &mut row.replicas)) else {
-            return Err(CodecError::Impossible { what: "malformed owners, replicas or epochs" });
+            return Err(CodecError::Invalid { what: "malformed owners, replicas or epochs" });
         };
         row.epoch = Epoch(epoch);
         row.replica_count = shape.count;
@@ -198,55 +190,56 @@ fn careful_rows<const C: usize>(
     Ok(rows)
 }
 
-/// Writes the changes of one proposal, in ascending order of shards.
-///
-/// # Errors
-/// [`AssignError`] if a change is one that no map could take.
+/// Encodes the changes of one proposal in ascending order of shards. Fails if a change would be invalid in
+/// any map.
 pub fn encode_changes(changes: &[Change]) -> Result<Vec<u8>, AssignError> {
     let mut sorted: Vec<&Change> = changes.iter().collect();
     sorted.sort_by_key(|change| change.shard);
     check(&sorted)?;
-    let mut names = Names::default();
+    let mut indexer = ReplicaIndexer::default();
     for change in &sorted {
-        change.replicas.iter().for_each(|replica| names.add(*replica));
+        change.replicas.iter().for_each(|replica| indexer.add(*replica));
     }
-    let table = names.sorted();
+    let table = indexer.sorted();
     let mut rows = Vec::with_capacity(sorted.len());
     for change in &sorted {
         let mut ordered = [Replica::default(); REPLICAS_MAX];
-        let ordered = in_order(change.shard, Some(change.owner), &change.replicas, &mut ordered)?;
+        let ordered = canonical_order(change.shard, Some(change.owner), &change.replicas, &mut ordered)?;
         let mut row = [table.len() as u16; REPLICAS_MAX];
-        row.iter_mut().zip(ordered).for_each(|(place, replica)| *place = names.place(*replica));
+        row.iter_mut().zip(ordered).for_each(|(index, replica)| *index = indexer.index_of(*replica));
         rows.push(row);
     }
 
-    let above = |(place, change): (usize, &&Change)| u64::from(change.shard.0) - place as u64;
-    let mut writer = Writer::new(Kind::Changes);
+    let shard_offset = |(index, change): (usize, &&Change)| u64::from(change.shard.0) - index as u64;
+    let mut writer = FrameWriter::new(FrameKind::Changes);
     writer.varint(sorted.len() as u64);
     writer.table(&table);
-    writer.numbers(range(sorted.iter().enumerate().map(above)), sorted.iter().enumerate().map(above));
+    writer.numbers(
+        min_max(sorted.iter().enumerate().map(shard_offset)),
+        sorted.iter().enumerate().map(shard_offset),
+    );
     let bases = sorted.iter().map(|change| change.base.0);
-    writer.numbers(range(bases.clone()), bases);
+    writer.numbers(min_max(bases.clone()), bases);
     let columns = sorted.iter().map(|change| change.replicas.len()).max().unwrap_or(0);
     match columns {
-        0..=1 => writer.rows(table.len(), rows.iter().map(first::<1>)),
-        2 => writer.rows(table.len(), rows.iter().map(first::<2>)),
-        3 => writer.rows(table.len(), rows.iter().map(first::<3>)),
-        4 => writer.rows(table.len(), rows.iter().map(first::<4>)),
-        _ => writer.rows(table.len(), rows.iter().map(first::<5>)),
+        0..=1 => writer.rows(table.len(), rows.iter().map(first_columns::<1>)),
+        2 => writer.rows(table.len(), rows.iter().map(first_columns::<2>)),
+        3 => writer.rows(table.len(), rows.iter().map(first_columns::<3>)),
+        4 => writer.rows(table.len(), rows.iter().map(first_columns::<4>)),
+        _ => writer.rows(table.len(), rows.iter().map(first_columns::<5>)),
     }
-    Ok(writer.close())
+    Ok(writer.finish())
 }
 
-fn first<const C: usize>(row: &[u16; REPLICAS_MAX]) -> [u16; C] {
+fn first_columns<const C: usize>(row: &[u16; REPLICAS_MAX]) -> [u16; C] {
     std::array::from_fn(|column| row[column])
 }
 
-fn range(numbers: impl Iterator<Item = u64>) -> (u64, u64) {
-    numbers.fold((u64::MAX, 0), |(least, most), number| (least.min(number), most.max(number)))
+fn min_max(numbers: impl Iterator<Item = u64>) -> (u64, u64) {
+    numbers.fold((u64::MAX, 0), |(min, max), number| (min.min(number), max.max(number)))
 }
 
-/// Looks at what holds between changes; each by itself is checked when it is written.
+/// Checks the constraints across changes. Each individual change is checked when it is encoded.
 fn check(sorted: &[&Change]) -> Result<(), AssignError> {
     if let Some(twice) = sorted.windows(2).find(|pair| pair[0].shard == pair[1].shard) {
         return Err(AssignError::ShardTwice { shard: twice[0].shard });
@@ -259,18 +252,15 @@ fn check(sorted: &[&Change]) -> Result<(), AssignError> {
     }
 }
 
-/// Reads the changes of one proposal: in ascending order of shards, the owner's replica first.
-///
-/// # Errors
-/// [`CodecError`] for bytes that [`encode_changes`] has not written.
+/// Decodes the changes of one proposal, in ascending order of shards and with the owner's replica first.
 pub fn decode_changes(bytes: &[u8]) -> Result<Vec<Change>, CodecError> {
-    let mut reader = Reader::open(Kind::Changes, bytes)?;
+    let mut reader = FrameReader::open(FrameKind::Changes, bytes)?;
     let count = reader.count(SHARD_COUNT_MAX as usize, "more changes than the maximum number of shards")?;
     let table = reader.table()?;
     let shards = reader.numbers(count)?;
     let bases = reader.numbers(count)?;
     let (columns, packed) = reader.rows(table.len(), count)?;
-    reader.close()?;
+    reader.finish()?;
     let changes = match columns {
         1 => read_changes::<1>(count, shards, bases, packed, &table),
         2 => read_changes::<2>(count, shards, bases, packed, &table),
@@ -279,38 +269,38 @@ pub fn decode_changes(bytes: &[u8]) -> Result<Vec<Change>, CodecError> {
         5 => read_changes::<5>(count, shards, bases, packed, &table),
         _ => None,
     };
-    changes.ok_or(CodecError::Impossible { what: "malformed shards, owners, replicas or epochs" })
+    changes.ok_or(CodecError::Invalid { what: "malformed shards, owners, replicas or epochs" })
 }
 
 fn read_changes<const C: usize>(
     count: usize,
-    shards: Numbers<'_>,
-    bases: Numbers<'_>,
+    shards: NumberReader<'_>,
+    bases: NumberReader<'_>,
     packed: &[u8],
     table: &[Replica],
 ) -> Option<Vec<Change>> {
     let rows = RowReader::<C>::new(table, count, packed);
     let mut changes = Vec::with_capacity(count);
-    let mut least = 0;
+    let mut min = 0;
     for at in 0..count {
-        let place = at as u64;
-        let above = shards.at(at)?;
-        if above < least || above + place >= u64::from(SHARD_COUNT_MAX) {
+        let index = at as u64;
+        let shard_offset = shards.at(at)?;
+        if shard_offset < min || shard_offset + index >= u64::from(SHARD_COUNT_MAX) {
             return None;
         }
-        least = above;
+        min = shard_offset;
         let base = Epoch(bases.at(at)?);
         let mut slots = [Slot::NONE; REPLICAS_MAX];
         let shape = rows.row(at, &mut slots).filter(|shape| shape.owned)?;
         let replica = |slot: &Slot| table[slot.index()];
         let owner = replica(&slots[0]).node;
         let replicas = slots[..usize::from(shape.count)].iter().map(replica).collect();
-        changes.push(Change { shard: ShardId((above + place) as u32), base, owner, replicas });
+        changes.push(Change { shard: ShardId((shard_offset + index) as u32), base, owner, replicas });
     }
     Some(changes)
 }
 
-/// A map travels inside other messages and snapshots as its own bytes.
+/// A map is embedded in other messages and snapshots in its own encoding.
 impl Serialize for ShardMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&encode_map(self))
@@ -319,6 +309,6 @@ impl Serialize for ShardMap {
 
 impl<'de> Deserialize<'de> for ShardMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_byte_buf(frame::MapBytes)
+        deserializer.deserialize_byte_buf(frame::MapVisitor)
     }
 }

@@ -1,14 +1,15 @@
-//! Messages from one object to another: by what names each arrives once, and in the order in which it was sent.
+//! Message names, which ensure that messages between objects arrive exactly once and in the order in which
+//! they were sent.
 //!
-//! A message is a row of its sender's state until its arrival is confirmed. From then on it is one of its receiver's state.
+//! A message is a row in its sender's state until its delivery is confirmed. From then on it is a row in its
+//! receiver's state.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Position};
 use crate::protocol::rules::{Rule, Rules};
 
-/// Names a message among those that one workload sends from one shard. Names rise in the order in which messages are
-/// sent.
+/// Identifies a message among those that one workload sends from one shard. Names increase in sending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MessageName {
     epoch: Epoch,
@@ -17,20 +18,20 @@ pub struct MessageName {
 }
 
 impl MessageName {
-    /// The bytes of a name.
+    /// The encoded size of a name.
     pub const BYTES: usize = 20;
 
-    /// The name of the message of this number within a call. `after` is where the shard's log ends before the call's
+    /// Returns the name of a call's message `number`. `after` is the end of the shard's log before the call's
     /// writes.
     ///
-    /// The epoch keeps names rising where a repair has given up the end of the log, whose positions come again
-    /// (rule 33).
+    /// The epoch keeps names increasing when a repair has discarded the end of the log, whose positions are
+    /// then reused (rule 33).
     pub fn new(rules: impl Rules, epoch: Epoch, after: Position, number: u32) -> MessageName {
         let epoch = if rules.holds(Rule::MessageNamedByEpoch) { epoch } else { Epoch(0) };
         MessageName { epoch, after, number }
     }
 
-    /// The name as a key: bytes compare as names do.
+    /// Encodes the name as a key that sorts in the same order.
     pub fn to_bytes(self) -> [u8; MessageName::BYTES] {
         let mut bytes = [0; MessageName::BYTES];
         bytes[..8].copy_from_slice(&self.epoch.0.to_be_bytes());
@@ -39,7 +40,7 @@ impl MessageName {
         bytes
     }
 
-    /// Reads a name; none if the bytes are not of that length.
+    /// Decodes a name, or returns `None` if the length is wrong.
     pub fn from_bytes(bytes: &[u8]) -> Option<MessageName> {
         let (epoch, rest) = bytes.split_first_chunk()?;
         let (after, number) = rest.split_first_chunk()?;
@@ -50,8 +51,8 @@ impl MessageName {
         })
     }
 
-    /// Whether a message of this name has not arrived yet, where the last one that has arrived from the same sender is
-    /// `mark` (rule 35).
+    /// Whether this message has not arrived yet. `mark` is the last message received from the same sender
+    /// (rule 35).
     pub fn is_new(self, rules: impl Rules, mark: Option<MessageName>) -> bool {
         mark.is_none_or(|mark| self > mark) || !rules.holds(Rule::MessageArrivesOnce)
     }
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn names_rise_with_the_epoch_then_with_the_log_then_within_a_call() {
+    fn orders_by_epoch_position_and_number() {
         let names = [name(1, 900, 7), name(2, 5, 0), name(2, 5, 1), name(2, 300, 0)];
         assert!(names.is_sorted());
         assert!(names.map(MessageName::to_bytes).is_sorted());
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_at_or_below_the_mark_has_arrived() {
+    fn mark_covers_earlier_names() {
         let mark = Some(name(2, 5, 1));
         let found = [name(2, 5, 0), name(2, 5, 1), name(2, 5, 2)].map(|name| name.is_new(AllRules, mark));
         assert_eq!(found, [false, false, true]);

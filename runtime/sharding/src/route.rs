@@ -1,103 +1,95 @@
-//! What a node does with a request, given what it knows of the request's shard.
+//! Decides how a node routes a request, given its view of the request's shard.
 //!
-//! Nothing here is remembered: a waiting request is routed again whenever one of the facts changes, until its
-//! deadline.
+//! Routing is stateless. A waiting request is routed again whenever the view changes, until its deadline.
 
 use crate::ids::{Epoch, NodeId};
 
-/// How often a request may be forwarded: to a former owner, to the current one, and after one more change on
-/// the way. If the maps of nodes differ for longer, the request would otherwise circulate.
+/// Maximum number of times that a request is forwarded: to a former owner, to the current one, and once more
+/// for a change on the way. Without a limit, a request would circulate for as long as the nodes' maps differ.
 pub const HOPS_MAX: u8 = 3;
 
-/// The state of the shard's newest change, as this node has applied the control log.
+/// The status of the shard's newest change, according to this node's applied control state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
-    /// No change is proposed: the committed owner serves.
+pub enum HandoverStatus {
+    /// No change is pending, and the committed owner serves the shard.
     Settled,
-    /// A change is proposed and not yet committed: the shard pauses.
+    /// A change is proposed but not committed, so the shard is paused.
     Resharding,
-    /// The leader has said that too few of the shard's replicas answer.
+    /// The leader has reported that too few of the shard's replicas are reachable.
     Unavailable,
 }
 
-/// Whether this node may serve now.
+/// Whether this node has a valid lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lease {
-    /// It has a live lease.
-    Live,
-    /// It has none, or it has expired.
-    Out,
+pub enum LeaseStatus {
+    Valid,
+    /// The node has no lease, or it has expired.
+    Expired,
 }
 
-/// Whether this node knows of a leader now.
+/// Whether this node is currently in contact with a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leader {
-    /// It hears from one.
+pub enum LeaderStatus {
     Known,
-    /// It hears from none.
     Unknown,
 }
 
-/// What this node knows of one shard.
+/// This node's view of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardView {
-    /// This node.
-    pub this: NodeId,
+    pub local_node: NodeId,
     /// The committed owner, if the shard has ever had one.
     pub owner: Option<NodeId>,
-    /// The committed epoch; 0 if there is none.
+    /// The committed epoch, or 0 if there is none.
     pub epoch: Epoch,
-    /// The state of the newest change.
-    pub progress: Progress,
-    /// The epoch under which this node serves the shard now.
+    pub handover: HandoverStatus,
+    /// The epoch in which this node currently serves the shard.
     pub serving: Option<Epoch>,
-    /// Whether this node has a lease.
-    pub lease: Lease,
-    /// Whether this node knows a leader.
-    pub leader: Leader,
+    pub lease: LeaseStatus,
+    pub leader: LeaderStatus,
 }
 
-/// What routing needs of a request.
+/// The routing state that a request carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Travel {
-    /// The newest epoch of the shard that a node on the way has used; 0 for a request from a client.
+pub struct HopState {
+    /// The newest epoch of the shard that any forwarding node has used, or 0 for a request from a client.
     pub epoch: Epoch,
-    /// How often it has been forwarded.
+    /// The number of times that the request has been forwarded.
     pub hops: u8,
 }
 
-/// What to do with the request.
+/// A routing decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// Run it here, under this epoch.
+    /// Run the request on this node.
     Dispatch {
-        /// The epoch that this node serves the shard under.
+        /// The epoch in which this node serves the shard.
         epoch: Epoch,
     },
-    /// Send it to the owner.
+    /// Forward the request to the owner.
     Forward {
-        /// The owner.
         node: NodeId,
-        /// The epoch of its ownership, which the owner is to have reached.
+        /// The owner's epoch, which the owner must have reached.
         epoch: Epoch,
     },
-    /// Keep it until one of the facts changes or its deadline passes; then [`ShardView::refusal`] is the
-    /// answer.
+    /// Hold the request until the view changes. If its deadline passes first, reply with
+    /// [`ShardView::rejection`].
     Wait,
-    /// Answer now.
-    Refuse(Refusal),
+    /// Reject the request now.
+    Reject(RouteRejection),
 }
 
-/// Why a request was not run. All of these are answered with status 503, `executed: no` and `retry-after`.
+/// The reason why a request was not run. All of these are returned with status 503, `executed: no` and
+/// `retry-after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum Refusal {
-    /// This node knows no leader, so nobody can tell it who owns the shard.
+pub enum RouteRejection {
+    /// This node knows no leader, so it cannot learn who owns the shard.
     #[error("no leader is known")]
     NoLeader,
     /// The shard is being handed over.
     #[error("the shard is being handed over")]
     Resharding,
-    /// Too few of the shard's replicas answer.
+    /// Too few of the shard's replicas are reachable.
     #[error("too few of the shard's replicas are reachable")]
     ShardUnavailable,
     /// The queue is full.
@@ -108,44 +100,46 @@ pub enum Refusal {
     TooManyHops,
 }
 
-impl Refusal {
-    /// Returns the `code` of the answer.
+impl RouteRejection {
+    /// Returns the error's `code`.
     pub fn code(self) -> &'static str {
         match self {
-            Refusal::NoLeader => "no-leader",
-            Refusal::Resharding => "resharding",
-            Refusal::ShardUnavailable => "shard-unavailable",
-            Refusal::Overloaded => "overloaded",
-            Refusal::TooManyHops => "too-many-hops",
+            RouteRejection::NoLeader => "no-leader",
+            RouteRejection::Resharding => "resharding",
+            RouteRejection::ShardUnavailable => "shard-unavailable",
+            RouteRejection::Overloaded => "overloaded",
+            RouteRejection::TooManyHops => "too-many-hops",
         }
     }
 }
 
-/// Decides what this node does with the request now.
-pub fn route(view: &ShardView, travel: Travel) -> Route {
+/// Decides how this node routes the request now.
+pub fn route(view: &ShardView, hop_state: HopState) -> Route {
     let Some(owner) = view.owner else { return Route::Wait };
-    if view.progress != Progress::Settled || view.epoch < travel.epoch {
+    if view.handover != HandoverStatus::Settled || view.epoch < hop_state.epoch {
         return Route::Wait;
     }
-    if owner != view.this {
-        if travel.hops >= HOPS_MAX {
-            return Route::Refuse(Refusal::TooManyHops);
+    if owner != view.local_node {
+        if hop_state.hops >= HOPS_MAX {
+            return Route::Reject(RouteRejection::TooManyHops);
         }
         return Route::Forward { node: owner, epoch: view.epoch };
     }
     match (view.serving, view.lease) {
-        (Some(epoch), Lease::Live) if epoch == view.epoch => Route::Dispatch { epoch },
+        (Some(epoch), LeaseStatus::Valid) if epoch == view.epoch => Route::Dispatch { epoch },
         _ => Route::Wait,
     }
 }
 
 impl ShardView {
-    /// The answer to a request whose deadline has passed before the shard was served.
-    pub fn refusal(&self) -> Refusal {
-        match (self.progress, self.leader) {
-            (_, Leader::Unknown) => Refusal::NoLeader,
-            (Progress::Unavailable, Leader::Known) => Refusal::ShardUnavailable,
-            (Progress::Settled | Progress::Resharding, Leader::Known) => Refusal::Resharding,
+    /// Returns the error for a request whose deadline passed before the shard was served.
+    pub fn rejection(&self) -> RouteRejection {
+        match (self.handover, self.leader) {
+            (_, LeaderStatus::Unknown) => RouteRejection::NoLeader,
+            (HandoverStatus::Unavailable, LeaderStatus::Known) => RouteRejection::ShardUnavailable,
+            (HandoverStatus::Settled | HandoverStatus::Resharding, LeaderStatus::Known) => {
+                RouteRejection::Resharding
+            }
         }
     }
 }

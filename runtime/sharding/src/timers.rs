@@ -1,101 +1,102 @@
-//! When a timer of a workload fires, and what becomes of it once it has run; by which clock is in
+//! Decides when a workload's timer fires, and how it is rescheduled after a run. The clock is defined in
 //! [`cluster_time`](crate::cluster_time).
 //!
-//! A timer is a row of the state. It fires in its object's turn, and its row changes in the batch of the call
-//! that it makes: so it is carried out once in effect, whoever owns the shard by then (rules 30 and 31).
+//! A timer is a row in the state. It fires through its object's call queue, and its row is updated in the
+//! batch of the resulting call. It therefore runs exactly once, whichever node owns the shard by then (rules
+//! 30 and 31).
 //!
-//! The pauses and the number of tries after a failure are also those of messages: a timer of the host's has
-//! the messages of an object carried out.
+//! Messages use the same backoff and retry limit, because an object's messages are processed by an internal
+//! timer.
 
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::rules::{Rule, Rules};
 
-/// The shortest time between two runs of a timer, in milliseconds: each run is an entry of the log.
+/// The minimum interval of a repeating timer, in milliseconds, because each run is a log entry.
 pub const EVERY_MS_MIN: u64 = 100;
-/// How often a run is tried before it is given up. With the pauses in between that is after nine minutes: longer than
-/// what a call depends on usually takes to come back.
+/// The number of attempts before a run is dead-lettered. With backoff this takes nine minutes, which is
+/// longer than a call's dependencies usually take to recover.
 pub const TRIES_MAX: u32 = 10;
-/// The pause before a run is tried again, in milliseconds; it doubles each time.
-const PAUSE_MS: u64 = 1_000;
+/// The initial backoff, in milliseconds. It doubles after each failure.
+const BACKOFF_INITIAL_MS: u64 = 1_000;
 
-/// When a timer fires, and how it has fared. Times are milliseconds since 1970, by the cluster's clock.
+/// A timer's due time and failure counts. Times are Unix milliseconds in cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// When it is due; none where it is set aside until somebody runs it.
+    /// The due time, or `None` if the timer is a dead letter that waits for a manual retry.
     pub due: Option<u64>,
-    /// The milliseconds between two runs, where there are several.
+    /// The interval in milliseconds, for a repeating timer.
     pub every: Option<u64>,
-    /// How often its run has failed so far.
+    /// The number of failed attempts of the current run.
     pub tries: u32,
-    /// Runs that were given up since one has succeeded.
+    /// The number of runs dead-lettered since the last successful one.
     pub given_up: u32,
 }
 
-/// How a run of a timer has ended.
+/// The outcome of a timer's run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Run {
-    /// The guest has answered.
+pub enum RunOutcome {
+    /// The guest replied successfully.
     Done,
-    /// It does not want the call: another try would end alike.
-    Refused,
-    /// It has failed: another try may succeed.
+    /// The guest rejected the call, and a retry would have the same result.
+    Rejected,
+    /// The call failed, but a retry may succeed.
     Failed,
 }
 
 impl Schedule {
-    /// That of a timer which fires once.
+    /// Creates the schedule of a timer that fires once.
     pub fn once(due: u64) -> Schedule {
         Schedule { due: Some(due), every: None, tries: 0, given_up: 0 }
     }
 
-    /// That of one which fires again and again, from now on.
+    /// Creates the schedule of a repeating timer, starting from `now`.
     pub fn repeated(now: u64, every: u64) -> Schedule {
         let every = every.max(EVERY_MS_MIN);
         Schedule { every: Some(every), ..Schedule::once(now.saturating_add(every)) }
     }
 
-    /// The same, due now, as somebody has asked by hand.
+    /// Makes the timer due now, for a manual run.
     #[must_use]
-    pub fn brought_forward(self, now: u64) -> Schedule {
+    pub fn due_now(self, now: u64) -> Schedule {
         Schedule { due: Some(now), tries: 0, ..self }
     }
 
-    /// Whether it fires now, by what its row says in its turn: it may have fired, or have been set anew, since it was
-    /// queued.
+    /// Whether the timer fires now, according to its row when its call runs. It may have fired or been
+    /// rescheduled since it was queued.
     pub fn fires(&self, rules: impl Rules, now: u64) -> bool {
-        let is_due = |due| due <= now || self.is_astray(due, now);
+        let is_due = |due| due <= now || self.is_too_far_ahead(due, now);
         self.due.is_some_and(|due| is_due(due) || !rules.holds(Rule::TimerFiresByItsRow))
     }
 
-    /// Whether a date is further off than its pause can have put it: the clock was ahead then, and has been
-    /// set right since. Within twice the pause it is waited for, or each small correction would run a timer
-    /// once more.
-    fn is_astray(&self, due: u64, now: u64) -> bool {
-        let pause = match self.tries {
+    /// Whether `due` is further away than the interval or backoff can explain, which means that the clock was
+    /// ahead and has since been corrected. Up to twice that delay is tolerated, because every small
+    /// correction would otherwise cause an extra run.
+    fn is_too_far_ahead(&self, due: u64, now: u64) -> bool {
+        let delay = match self.tries {
             0 => self.every,
             tries => Some(self.backoff_ms(tries)),
         };
-        pause.is_some_and(|pause| due.saturating_sub(now) > pause.saturating_mul(2))
+        delay.is_some_and(|delay| due.saturating_sub(now) > delay.saturating_mul(2))
     }
 
-    /// The delay after `tries` consecutive failures. A repeating timer never backs off for longer than its
-    /// period, or [`PAUSE_MS`] if the period is shorter.
+    /// Returns the delay after `tries` consecutive failures. A repeating timer never backs off for longer
+    /// than its period, or [`BACKOFF_INITIAL_MS`] if the period is shorter.
     fn backoff_ms(&self, tries: u32) -> u64 {
-        let doubled = PAUSE_MS << (tries - 1).min(TRIES_MAX);
-        self.every.map_or(doubled, |every| doubled.min(every.max(PAUSE_MS)))
+        let doubled = BACKOFF_INITIAL_MS << (tries - 1).min(TRIES_MAX);
+        self.every.map_or(doubled, |every| doubled.min(every.max(BACKOFF_INITIAL_MS)))
     }
 
-    /// What it is once a run has ended; none where it is over.
-    pub fn after(self, run: Run, now: u64) -> Option<Schedule> {
+    /// Returns the schedule after a run, or `None` if the timer is finished.
+    pub fn after(self, outcome: RunOutcome, now: u64) -> Option<Schedule> {
         let tries = self.tries + 1;
-        match run {
-            Run::Done => self.next(now).map(|next| Schedule { given_up: 0, ..next }),
-            Run::Failed if tries < TRIES_MAX => {
-                let pause = self.backoff_ms(tries);
-                Some(Schedule { due: Some(now.saturating_add(pause)), tries, ..self })
+        match outcome {
+            RunOutcome::Done => self.next(now).map(|next| Schedule { given_up: 0, ..next }),
+            RunOutcome::Failed if tries < TRIES_MAX => {
+                let delay = self.backoff_ms(tries);
+                Some(Schedule { due: Some(now.saturating_add(delay)), tries, ..self })
             }
-            Run::Refused | Run::Failed => {
+            RunOutcome::Rejected | RunOutcome::Failed => {
                 let given_up = self.given_up.saturating_add(1);
                 let next = self.next(now).unwrap_or(Schedule { due: None, tries: 0, ..self });
                 Some(Schedule { given_up, ..next })
@@ -103,11 +104,11 @@ impl Schedule {
         }
     }
 
-    /// The same with its first date that is to come, if it has several: missed ones are run once.
+    /// Advances a repeating timer to its next future due time. Missed runs are coalesced into one.
     fn next(self, now: u64) -> Option<Schedule> {
         let every = self.every?.max(1);
         let due = self.due.unwrap_or(now);
-        let next = if self.is_astray(due, now) {
+        let next = if self.is_too_far_ahead(due, now) {
             now + (due - now - 1) % every + 1
         } else {
             let intervals = (now.saturating_sub(due) / every).saturating_add(1);
@@ -117,12 +118,12 @@ impl Schedule {
     }
 }
 
-/// The changes of a timer's call, in the order in which they count: the timer's own comes first, since the guest may have
-/// set the timer again.
-pub fn in_order<W>(rules: impl Rules, timer: W, writes: impl IntoIterator<Item = W>) -> Vec<W> {
+/// Orders the writes of a timer's call. The timer's own update comes first, because the guest may have set
+/// the timer again.
+pub fn order_writes<W>(rules: impl Rules, timer: W, writes: impl IntoIterator<Item = W>) -> Vec<W> {
     let mut changes: Vec<W> = writes.into_iter().collect();
-    let place = if rules.holds(Rule::TimerChangesFirst) { 0 } else { changes.len() };
-    changes.insert(place, timer);
+    let index = if rules.holds(Rule::TimerChangesFirst) { 0 } else { changes.len() };
+    changes.insert(index, timer);
     changes
 }
 
@@ -132,63 +133,67 @@ mod tests {
     use crate::protocol::rules::AllRules;
 
     #[test]
-    fn a_timer_fires_once_and_not_before_it_is_due() {
+    fn one_shot_timer_fires_when_due() {
         let timer = Schedule::once(1_000);
         assert_eq!([999, 1_000, 5_000].map(|now| timer.fires(AllRules, now)), [false, true, true]);
-        assert_eq!(timer.after(Run::Done, 1_001), None);
+        assert_eq!(timer.after(RunOutcome::Done, 1_001), None);
     }
 
     #[test]
-    fn a_repeated_one_keeps_to_its_dates_and_runs_once_for_all_that_it_has_missed() {
+    fn repeating_timer_coalesces_missed_runs() {
         let timer = Schedule::repeated(0, 1_000);
-        let next = |now| timer.after(Run::Done, now).and_then(|next| next.due);
+        let next = |now| timer.after(RunOutcome::Done, now).and_then(|next| next.due);
         assert_eq!([1_000, 1_999, 2_000, 7_300].map(next), [2_000, 2_000, 3_000, 8_000].map(Some));
         assert_eq!(Schedule::repeated(0, 0).due, Some(EVERY_MS_MIN));
     }
 
     #[test]
-    fn a_date_that_a_wrong_clock_has_put_too_far_off_is_not_waited_for() {
+    fn clock_correction_makes_timer_due() {
         const HOUR: u64 = 3_600_000;
         let repeated = Schedule::repeated(HOUR, 1_000);
         assert!(repeated.fires(AllRules, 250));
-        assert_eq!(repeated.after(Run::Done, 250).and_then(|next| next.due), Some(1_000));
-        let failed = Schedule::once(HOUR).after(Run::Failed, HOUR).unwrap();
+        assert_eq!(repeated.after(RunOutcome::Done, 250).and_then(|next| next.due), Some(1_000));
+        let failed = Schedule::once(HOUR).after(RunOutcome::Failed, HOUR).unwrap();
         assert!(failed.fires(AllRules, 0));
-        // A nightly run is not repeated for an hour, and what somebody has set for next year stands.
+        // A one-hour correction does not repeat a nightly run, and a one-shot timer in the far future is left
+        // alone.
         let nightly = Schedule::repeated(HOUR, 24 * HOUR);
         assert!(!nightly.fires(AllRules, 0) && !Schedule::once(u64::MAX).fires(AllRules, 0));
     }
 
     #[test]
-    fn what_fails_is_tried_again_with_growing_pauses_and_then_set_aside() {
+    fn failures_back_off_then_dead_letter() {
         let (mut timer, mut now) = (Schedule::once(0), 0);
         for tries in 1..TRIES_MAX {
-            timer = timer.after(Run::Failed, now).unwrap();
+            timer = timer.after(RunOutcome::Failed, now).unwrap();
             let due = timer.due.unwrap();
             assert_eq!((timer.tries, due - now), (tries, 1_000 << (tries - 1)));
             now = due;
         }
         assert_eq!(now, 511_000);
-        let aside = timer.after(Run::Failed, now).unwrap();
-        assert_eq!((aside.due, aside.given_up, aside.fires(AllRules, u64::MAX)), (None, 1, false));
-        let again = aside.brought_forward(now);
-        assert!(again.fires(AllRules, now) && again.after(Run::Done, now).is_none());
+        let dead_letter = timer.after(RunOutcome::Failed, now).unwrap();
+        assert_eq!(
+            (dead_letter.due, dead_letter.given_up, dead_letter.fires(AllRules, u64::MAX)),
+            (None, 1, false)
+        );
+        let retried = dead_letter.due_now(now);
+        assert!(retried.fires(AllRules, now) && retried.after(RunOutcome::Done, now).is_none());
     }
 
     #[test]
-    fn what_the_guest_refuses_is_set_aside_at_once_and_a_repeated_timer_goes_on() {
-        let aside = Schedule::once(0).after(Run::Refused, 0).unwrap();
-        assert_eq!((aside.due, aside.given_up), (None, 1));
-        let goes_on = Schedule::repeated(0, 1_000).after(Run::Refused, 1_000).unwrap();
-        assert_eq!((goes_on.due, goes_on.given_up), (Some(2_000), 1));
-        assert_eq!(goes_on.after(Run::Done, 2_000).unwrap().given_up, 0);
+    fn rejected_run_is_dead_lettered_immediately() {
+        let dead_letter = Schedule::once(0).after(RunOutcome::Rejected, 0).unwrap();
+        assert_eq!((dead_letter.due, dead_letter.given_up), (None, 1));
+        let repeating = Schedule::repeated(0, 1_000).after(RunOutcome::Rejected, 1_000).unwrap();
+        assert_eq!((repeating.due, repeating.given_up), (Some(2_000), 1));
+        assert_eq!(repeating.after(RunOutcome::Done, 2_000).unwrap().given_up, 0);
     }
 
     #[test]
-    fn no_date_is_too_far_off() {
+    fn due_time_saturates() {
         let timer = Schedule::repeated(u64::MAX - 1, u64::MAX);
-        assert_eq!(timer.after(Run::Failed, u64::MAX).and_then(|next| next.due), Some(u64::MAX));
-        assert_eq!(timer.after(Run::Done, u64::MAX).and_then(|next| next.due), Some(u64::MAX));
+        assert_eq!(timer.after(RunOutcome::Failed, u64::MAX).and_then(|next| next.due), Some(u64::MAX));
+        assert_eq!(timer.after(RunOutcome::Done, u64::MAX).and_then(|next| next.due), Some(u64::MAX));
     }
 
     #[test]
@@ -198,11 +203,15 @@ mod tests {
             let mut backoffs = Vec::new();
             for _ in 1..TRIES_MAX {
                 let now = timer.due.unwrap();
-                timer = timer.after(Run::Failed, now).unwrap();
+                timer = timer.after(RunOutcome::Failed, now).unwrap();
                 assert!(!timer.fires(AllRules, now));
                 backoffs.push(timer.due.unwrap() - now);
             }
-            assert_eq!((backoffs[0], backoffs.iter().max()), (PAUSE_MS, Some(&longest)), "every {every} ms");
+            assert_eq!(
+                (backoffs[0], backoffs.iter().max()),
+                (BACKOFF_INITIAL_MS, Some(&longest)),
+                "every {every} ms"
+            );
         }
     }
 }

@@ -18,29 +18,28 @@ pub const VOTERS_MAX: usize = 5;
 /// The contribution of a node to quorums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// It votes and stores writes.
+    /// The node votes and stores writes.
     Up,
-    /// It votes, but its replicas reject writes.
+    /// The node votes, but its replicas reject writes.
     DiskFull,
-    /// It is unreachable or stalled.
+    /// The node is unreachable or stalled.
     Down,
 }
 
 /// The current state of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeCondition {
-    /// Its current disk. Replicas on its earlier disks are lost.
+    /// The node's current disk. Replicas on its earlier disks are lost.
     pub disk: DiskId,
-    /// Its failure domain. Nodes without a zone share the empty name.
+    /// The node's failure domain. Nodes without a zone share the empty name.
     pub zone: String,
-    /// Its contribution to quorums.
     pub availability: Availability,
 }
 
 /// A node that is up, as input to [`Topology::projected`].
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: &'a str,
     /// False for a node with capacity 0, which can only vote.
     pub stores_replicas: bool,
@@ -65,9 +64,9 @@ impl Impact {
 /// The failures that a cluster survives, in addition to the nodes that are already down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tolerance {
-    /// Any this many nodes may fail at once.
+    /// The number of arbitrary nodes that may fail at once.
     pub node_failures: usize,
-    /// The same, considering only the majority of the voters.
+    /// The number of failures that the voters' majority survives, ignoring shards.
     pub voter_failures: usize,
     /// The number of shards that have a quorum but no spare replica.
     pub shards_at_risk: usize,
@@ -83,12 +82,12 @@ struct Quorum {
 }
 
 impl Quorum {
-    fn of_voters(voters: &BTreeSet<NodeId>, nodes: &BTreeMap<NodeId, NodeCondition>) -> Quorum {
+    fn from_voters(voters: &BTreeSet<NodeId>, nodes: &BTreeMap<NodeId, NodeCondition>) -> Quorum {
         let is_up = |id: &NodeId| nodes.get(id).is_some_and(|node| node.availability != Availability::Down);
         Quorum { available: voters.iter().copied().filter(is_up).collect(), needed: voters.len() / 2 + 1 }
     }
 
-    fn of_replicas(
+    fn from_replicas(
         replicas: impl ExactSizeIterator<Item = Replica>,
         nodes: &BTreeMap<NodeId, NodeCondition>,
     ) -> Quorum {
@@ -106,7 +105,7 @@ impl Quorum {
         Quorum { available, needed: if can_shrink { seal_quorum(count) } else { write_quorum(count) } }
     }
 
-    /// How many more members may fail, or `None` if the quorum is already lost.
+    /// Returns how many more members may fail, or `None` if the quorum is already lost.
     fn spare(&self) -> Option<usize> {
         self.available.len().checked_sub(self.needed)
     }
@@ -127,7 +126,7 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// The current topology. Voters and replicas that are not in `nodes` count as down.
+    /// Builds the current topology. Voters and replicas that are not in `nodes` count as down.
     pub fn new(
         nodes: &BTreeMap<NodeId, NodeCondition>,
         voters: &[BTreeSet<NodeId>],
@@ -140,20 +139,21 @@ impl Topology {
         let map = control.committed();
         let quorums = |shard| {
             let proposed = control.pending(shard).map(|pending| pending.replicas.iter().copied());
-            let proposed = proposed.map(|replicas| Quorum::of_replicas(replicas, nodes));
-            std::iter::once(Quorum::of_replicas(map.replicas(shard), nodes)).chain(proposed).collect()
+            let proposed = proposed.map(|replicas| Quorum::from_replicas(replicas, nodes));
+            std::iter::once(Quorum::from_replicas(map.replicas(shard), nodes)).chain(proposed).collect()
         };
         Topology {
             zones,
-            voters: voters.iter().map(|voters| Quorum::of_voters(voters, nodes)).collect(),
+            voters: voters.iter().map(|voters| Quorum::from_voters(voters, nodes)).collect(),
             shards: map.shards().map(quorums).collect(),
         }
     }
 
-    /// The topology of these nodes once votes and replicas are spread evenly over their zones.
+    /// Builds the topology that these nodes will have once votes and replicas are spread evenly over their
+    /// zones.
     ///
-    /// There can be several even spreads, so this includes the worst one for each zone. Its shards are
-    /// representatives: their number is not the cluster's.
+    /// There can be several even spreads, so this includes the worst one for each zone. Its shards are only
+    /// representatives, and their number differs from the cluster's.
     pub fn projected(nodes: &[Candidate<'_>], replicas: usize) -> Topology {
         let by_zone = |eligible: fn(&Candidate<'_>) -> bool| {
             let mut zones: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
@@ -179,7 +179,7 @@ impl Topology {
         }
     }
 
-    /// The consequences if these nodes fail at once.
+    /// Returns the consequences if these nodes fail at once.
     pub fn impact(&self, failed: &BTreeSet<NodeId>) -> Impact {
         let survive = |quorums: &[Quorum]| quorums.iter().all(|quorum| quorum.survives(failed));
         Impact {
@@ -188,7 +188,7 @@ impl Topology {
         }
     }
 
-    /// The failures that the cluster survives.
+    /// Returns the failures that the cluster survives.
     pub fn tolerance(&self) -> Tolerance {
         // `None` is less than any number, so one lost quorum decides.
         let spare = |quorums: &[Quorum]| quorums.iter().map(Quorum::spare).min().flatten();
@@ -204,7 +204,8 @@ impl Topology {
     }
 }
 
-/// How many nodes should vote, given the zone of each eligible node and the number of replicas per shard.
+/// Returns how many nodes should vote, given the zone of each eligible node and the number of replicas per
+/// shard.
 ///
 /// The number is odd, because an even number needs the same majority as one more. Five voters would give a
 /// zone the majority if there are only two other zones with one node each, so three vote then. With five
@@ -237,7 +238,7 @@ mod tests {
     use crate::change::Change;
     use crate::ids::{Epoch, ShardId, Term};
 
-    /// One node per letter, which names its zone. Node ids start at 0.
+    /// Creates one node per letter, which names its zone. Node IDs start at 0.
     fn nodes(zones: &str) -> BTreeMap<NodeId, NodeCondition> {
         let node = |(id, zone): (u64, char)| {
             (

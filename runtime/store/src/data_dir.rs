@@ -1,4 +1,4 @@
-//! The data directory: one process at a time, and small files that are whole or not there.
+//! The data directory: an exclusive lock, and atomic writes of small files.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Write};
@@ -7,84 +7,77 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::Mode;
 
-use crate::descriptors::when_free;
-use crate::exit::code_of;
+use crate::descriptors::open_with_retry;
+use crate::exit::io_exit_code;
 
-/// Why the data directory cannot be used.
+/// An error from opening or writing to the data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process uses it.
+    /// Another process holds the lock.
     #[error("{} is in use by another process", .0.display())]
     InUse(PathBuf),
-    /// This user may not write there.
+    /// The current user has no write access.
     #[error(
         "cannot {step} {}: {source}; the data directory must be writable and owned by the user that runs the \
          node",
         path.display()
     )]
-    NotOurs {
-        /// What failed, as a verb.
+    NotWritable {
+        /// The failed operation, as a verb.
         step: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// A file operation failed.
     #[error("cannot {step} {}", path.display())]
     Io {
-        /// What failed, as a verb.
+        /// The failed operation, as a verb.
         step: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
 }
 
 impl DataDirError {
-    /// Why a directory cannot be opened: that this user may not write there is no fault of the disk.
-    fn opening(step: &'static str, at: &Path) -> impl FnOnce(io::Error) -> DataDirError {
+    /// Returns an error mapper for opening the directory. Missing write access is not reported as a disk
+    /// failure.
+    fn open_failed(step: &'static str, at: &Path) -> impl FnOnce(io::Error) -> DataDirError {
         let path = at.to_path_buf();
         move |source| match source.kind() {
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                DataDirError::NotOurs { step, path, source }
+                DataDirError::NotWritable { step, path, source }
             }
             _ => DataDirError::Io { step, path, source },
         }
     }
 
-    /// The code that the process is to end with.
+    /// Returns the process exit code for this error.
     pub fn exit_code(&self) -> u8 {
         match self {
-            DataDirError::InUse(_) | DataDirError::NotOurs { .. } => 1,
-            DataDirError::Io { source, .. } => code_of(source),
+            DataDirError::InUse(_) | DataDirError::NotWritable { .. } => 1,
+            DataDirError::Io { source, .. } => io_exit_code(source),
         }
     }
 }
 
-/// A data directory that this process alone uses, until the value is dropped.
+/// A data directory, locked for this process until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     _lock: File,
 }
 
-/// All rights of a file's group and of everybody else.
-const OTHERS: u32 = 0o077;
+/// The permission bits for group and others.
+const GROUP_AND_OTHER_BITS: u32 = 0o077;
 
-/// The name of the file that is locked; it stays when the process ends, the lock does not.
+/// The name of the lock file. The file outlives the process, but the lock does not.
 const LOCK_FILE: &str = "lock";
 
 impl DataDir {
-    /// Opens the directory, making it if need be, locks it, and closes it to all other users: what is there, and
-    /// what this process makes from now on, in this directory or elsewhere.
-    ///
-    /// # Errors
-    /// [`DataDirError::InUse`] if another process holds the lock, [`DataDirError::NotOurs`] if this one may
-    /// not write there.
+    /// Opens and locks the directory, creating it if needed. Removes other users' access to its contents, and
+    /// sets the umask so that they cannot access any file that this process creates later, here or elsewhere.
     pub fn open(path: &Path) -> Result<DataDir, DataDirError> {
-        let fail = DataDirError::opening;
+        let fail = DataDirError::open_failed;
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(fail("create", path))?;
         let lock_path = path.join(LOCK_FILE);
@@ -96,111 +89,104 @@ impl DataDir {
             Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse(path.to_path_buf())),
             Err(TryLockError::Error(source)) => return Err(fail("lock", &lock_path)(source)),
         }
-        close_to_others(path).map_err(fail("restrict permissions on", path))?;
+        restrict_permissions(path).map_err(fail("restrict permissions on", path))?;
         sync_dir(path).map_err(fail("sync", path))?;
         Ok(DataDir { path: path.to_path_buf(), _lock: lock })
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path of something in it.
+    /// Returns the path of `name` in the directory.
     pub fn join(&self, name: impl AsRef<Path>) -> PathBuf {
         self.path.join(name)
     }
 
-    /// Renames a damaged file or directory, so that it is out of the way and can be examined. Returns its new
-    /// path. Does nothing if it does not exist. Blocks on the disk.
-    ///
-    /// # Errors
-    /// It was not renamed, or it is not known whether it was.
-    pub fn set_aside(&self, name: &str) -> Result<PathBuf, DataDirError> {
+    /// Renames a damaged file or directory so that it can be examined later, and returns its new path. Does
+    /// nothing if it does not exist. Blocks on disk I/O. After an error, it may or may not have been renamed.
+    pub fn move_aside(&self, name: &str) -> Result<PathBuf, DataDirError> {
         let from = self.path.join(name);
-        let aside = aside(&from);
+        let to = damaged_path(&from);
         let fail = |step, path: &Path| {
             let path = path.to_path_buf();
             move |source| DataDirError::Io { step, path, source }
         };
         if from.exists() {
-            fs::rename(&from, &aside).map_err(fail("rename", &from))?;
+            fs::rename(&from, &to).map_err(fail("rename", &from))?;
             sync_dir(&self.path).map_err(fail("sync", &self.path))?;
         }
-        Ok(aside)
+        Ok(to)
     }
 
-    /// Writes a small file that its owner alone may read (mode 0600): after a crash it is the old one or the
-    /// new one, and once this returns it is the new one. Blocks on the disk.
-    ///
-    /// # Errors
-    /// The file is the old one, or not there.
+    /// Atomically and durably writes a small file that only its owner can read (mode 0600). A crash leaves
+    /// either the old or the new file. After an error, the file is unchanged or absent. Blocks on disk I/O.
     pub fn write_private(&self, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
         write_durably(&self.path.join(name), bytes, 0o600)
     }
 }
 
-/// Removes the permissions of other users, because the directory holds the node's private key. Whoever
-/// created it (an operator, systemd, a volume's driver) may have left it open. A directory that another user
-/// owns keeps its permissions; the files in it are ours.
-fn close_to_others(path: &Path) -> io::Result<()> {
-    let own = rustix::process::geteuid().as_raw();
-    let inside = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
-    for one in std::iter::once(Ok(path.to_path_buf())).chain(inside) {
-        let one = one?;
-        let found = fs::symlink_metadata(&one)?;
-        if found.uid() == own && !found.is_symlink() && found.mode() & OTHERS != 0 {
-            fs::set_permissions(&one, Permissions::from_mode(found.mode() & 0o7777 & !OTHERS))?;
+/// Removes other users' permissions, because the directory holds the node's private key. Its creator (an
+/// operator, systemd, a volume driver) may have left it accessible. A directory owned by another user keeps
+/// its permissions, but the files in it belong to this user.
+fn restrict_permissions(path: &Path) -> io::Result<()> {
+    let uid = rustix::process::geteuid().as_raw();
+    let children = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
+    for target in std::iter::once(Ok(path.to_path_buf())).chain(children) {
+        let target = target?;
+        let metadata = fs::symlink_metadata(&target)?;
+        if metadata.uid() == uid && !metadata.is_symlink() && metadata.mode() & GROUP_AND_OTHER_BITS != 0 {
+            fs::set_permissions(
+                &target,
+                Permissions::from_mode(metadata.mode() & 0o7777 & !GROUP_AND_OTHER_BITS),
+            )?;
         }
     }
     Ok(())
 }
 
-/// Writes a small file with the given mode: after a crash it is the old one or the new one, and once this
-/// returns it is the new one. Blocks on the disk.
-///
-/// # Errors
-/// The file is the old one, or not there.
+/// Atomically and durably writes a small file with the given mode. A crash leaves either the old or the new
+/// file. After an error, the file is unchanged or absent. Blocks on disk I/O.
 pub fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DataDirError> {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let draft = path.with_file_name(format!(".{name}.tmp"));
+    let temp_path = path.with_file_name(format!(".{name}.tmp"));
     let fail = |step| move |source| DataDirError::Io { step, path: path.to_path_buf(), source };
-    match fs::remove_file(&draft) {
+    match fs::remove_file(&temp_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(fail("remove the temporary file for")(error));
         }
         _ => {}
     }
     let mut options = OpenOptions::new();
-    let file = when_free(|| options.create_new(true).write(true).mode(mode).open(&draft));
+    let file = open_with_retry(|| options.create_new(true).write(true).mode(mode).open(&temp_path));
     let mut file = file.map_err(fail("create a temporary file for"))?;
     file.write_all(bytes).map_err(fail("write"))?;
     file.sync_all().map_err(fail("sync"))?;
-    fs::rename(&draft, path).map_err(fail("rename"))?;
+    fs::rename(&temp_path, path).map_err(fail("rename"))?;
     if let Some(dir) = path.parent() {
         sync_dir(dir).map_err(fail("sync the directory of"))?;
     }
     Ok(())
 }
 
-/// A free name for a damaged file or directory.
-pub(crate) fn aside(path: &Path) -> PathBuf {
+/// Returns an unused path to move a damaged file or directory to.
+pub(crate) fn damaged_path(path: &Path) -> PathBuf {
     let mut number = 1;
     loop {
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(format!(".damaged-{number}"));
-        let aside = PathBuf::from(aside);
-        if !aside.exists() {
-            return aside;
+        let mut candidate = path.as_os_str().to_owned();
+        candidate.push(format!(".damaged-{number}"));
+        let candidate = PathBuf::from(candidate);
+        if !candidate.exists() {
+            return candidate;
         }
         number += 1;
     }
 }
 
-/// Makes the names in a directory durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-    when_free(|| File::open(dir))?.sync_all()
+    open_with_retry(|| File::open(dir))?.sync_all()
 }
 
 #[cfg(test)]
@@ -211,10 +197,10 @@ mod tests {
     use crate::exit::{EXIT_DISK_FAILED, EXIT_DISK_FULL};
 
     #[test]
-    fn only_a_disk_that_fails_is_taken_for_one() {
-        let code = |errno: Errno| DataDirError::opening("make", Path::new("d"))(errno.into()).exit_code();
-        let ours = [Errno::ACCESS, Errno::PERM, Errno::ROFS, Errno::EXIST, Errno::NOTDIR].map(code);
-        assert_eq!(ours, [1; 5]);
+    fn exit_codes_distinguish_disk_failures() {
+        let code = |errno: Errno| DataDirError::open_failed("make", Path::new("d"))(errno.into()).exit_code();
+        let setup_errors = [Errno::ACCESS, Errno::PERM, Errno::ROFS, Errno::EXIST, Errno::NOTDIR].map(code);
+        assert_eq!(setup_errors, [1; 5]);
         assert_eq!([Errno::NOSPC, Errno::IO].map(code), [EXIT_DISK_FULL, EXIT_DISK_FAILED]);
     }
 }

@@ -1,11 +1,11 @@
-//! Checksummed tables over sled, for what can be rebuilt from the write-ahead log or from peers.
+//! Checksummed tables over sled, for data that can be rebuilt from the write-ahead log or from peers.
 //!
-//! sled's own checks are not enough: it takes a bad checksum for a torn tail and goes on without what
-//! follows. So every value has a checksum of ours, and the database as a whole has one record that counts the
-//! entries and sums up their checksums. It is changed in the same batch as they are, and compared with all of
-//! them at every start. What sled lost or mixed up is found there; that it went back to an older whole state
-//! is found by the count of checkpoints. Where rows belong to groups, each group has such a record of its
-//! own, so that damage costs no more than the groups that it has hit (`tallies`).
+//! sled's own checks are not enough: it treats a bad checksum as a torn tail and drops everything after it.
+//! So every value carries our own checksum, and the database has a summary record with the number of entries
+//! and the sum of their checksums. The summary is updated in the same batch as the entries, and verified
+//! against all of them at every start. That detects entries that sled lost or mixed up. A rollback to an
+//! older consistent state is detected by the checkpoint count. If rows belong to groups, each group has its
+//! own counters, so that only the damaged groups are lost (`counters`).
 //!
 //! ```text
 //! sled key                                     sled value
@@ -18,21 +18,22 @@
 //!
 //! Numbers in keys are big-endian, so that they sort; all others are little-endian.
 //!
-//! In reading order: `error`, `summary`, `tallies`, `books`, `large`; `engine`, `segments`, `opening` and
-//! `copying` are how a database begins; `sled_log`, `pages` and `rescue` read one that sled must not open.
+//! In reading order: `error`, `summary`, `counters`, `metadata`, `large`. `engine`, `segments`, `open` and
+//! `replacement` open or create a database. `sled_log`, `pages` and `rescue` read a database that sled must
+//! not open.
 
-mod books;
-mod copying;
+mod counters;
 mod engine;
 mod error;
 mod large;
-mod opening;
+mod metadata;
+mod open;
 mod pages;
+mod replacement;
 mod rescue;
 mod segments;
 mod sled_log;
 mod summary;
-mod tallies;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -46,224 +47,223 @@ use bytes::Bytes;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use crate::descriptors::when_free;
-use books::Books;
-use engine::{Sled, write};
+use crate::descriptors::open_with_retry;
+use engine::{SledHandle, write};
 pub use error::DbError;
 pub use large::LARGE_BYTES_MAX;
-pub use opening::{Care, Opened};
-use summary::{SUMMARY_KEY, Summary};
+use metadata::DbMetadata;
+pub use open::{RecoveredDb, RecoveryOptions};
+use summary::{DbSummary, SUMMARY_KEY};
 
 use crate::data_dir::sync_dir;
 use crate::space::DiskSpace;
 
-/// The largest value, in bytes, so that sled's pages stay small enough for its file (`segments`).
-/// [`Table::put_large`] splits what is larger.
+/// The maximum size of a value, in bytes. It keeps sled's pages small enough for its segments (`segments`).
+/// [`Table::put_large`] splits larger values.
 pub const VALUE_BYTES_MAX: usize = 60 << 10;
 
-/// The bytes of the checksum before each value.
+/// The size of the checksum that precedes each value.
 const CRC_BYTES: usize = 4;
-/// Between a table's name and its keys.
-const PLAIN: u8 = 0;
+/// The separator between a table's name and its keys.
+const KEY_SEPARATOR: u8 = 0;
 
-/// A database directory: several tables.
+/// A database: a directory that holds several tables.
 #[derive(Clone, Debug)]
 pub struct Db {
-    open: Arc<Open>,
+    inner: Arc<DbInner>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct DbInner {
     dir: PathBuf,
-    /// Another one takes its place when the database is copied.
-    sled: RwLock<Sled>,
-    /// One writer at a time: the books are kept with every change.
-    books: Mutex<Books>,
+    /// Swapped when the database is replaced by a copy.
+    sled: RwLock<SledHandle>,
+    /// Serializes writers, because every change updates the metadata.
+    metadata: Mutex<DbMetadata>,
 }
 
-/// An ordered table of checksummed values; a cheap handle.
+/// An ordered table of checksummed values. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Table {
-    open: Arc<Open>,
+    inner: Arc<DbInner>,
     name: Vec<u8>,
 }
 
-/// Changes to one table that happen together or not at all.
+/// Changes to one table that are applied atomically.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     changes: BTreeMap<Bytes, Option<Bytes>>,
-    ended: Vec<Bytes>,
+    emptied_groups: Vec<Bytes>,
 }
 
 impl Batch {
-    /// Sets a value.
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.changes.insert(key.into(), Some(value.into()));
     }
 
-    /// Removes a value.
     pub fn remove(&mut self, key: impl Into<Bytes>) {
         self.changes.insert(key.into(), None);
     }
 
-    /// Says that a group has no rows after this batch, so that rows missing from it do not matter.
-    pub fn end(&mut self, group: impl Into<Bytes>) {
-        self.ended.push(group.into());
+    /// Declares that a group has no rows after this batch, so that rows missing from it no longer count as
+    /// damage.
+    pub fn mark_group_empty(&mut self, group: impl Into<Bytes>) {
+        self.emptied_groups.push(group.into());
     }
 }
 
 impl Db {
-    /// A table; it need not be made.
-    ///
-    /// # Errors
-    /// [`DbError::TableName`] if the name is empty or has a byte below 32 in it.
+    /// Returns a handle to a table. Tables need not be created. Fails if the name is empty or contains a byte
+    /// below 32.
     pub fn table(&self, name: &str) -> Result<Table, DbError> {
         if name.is_empty() || name.bytes().any(|byte| byte < b' ') {
             return Err(DbError::TableName(name.to_owned()));
         }
-        Ok(Table { open: self.open.clone(), name: name.as_bytes().to_vec() })
+        Ok(Table { inner: self.inner.clone(), name: name.as_bytes().to_vec() })
     }
 
-    /// Makes everything durable that was written before, and counts the checkpoint. Blocks on the disk.
+    /// Makes all earlier writes durable, and returns the incremented checkpoint count. Blocks on disk I/O.
+    /// After an error, the writes may or may not be durable.
     ///
-    /// Keep the count in a register of the write-ahead log: a database that opens with a lower one has lost
-    /// data.
-    ///
-    /// # Errors
-    /// It may or may not be durable.
+    /// Store the count in a register of the write-ahead log: a database that opens with a lower count has
+    /// lost data.
     pub fn checkpoint(&self) -> Result<u64, DbError> {
-        let dir = &self.open.dir;
-        let mut books = self.open.lock();
-        let sled = self.open.sled();
-        let next = Summary { checkpoints: books.summary.checkpoints + 1, ..books.summary.clone() };
-        guarded(dir, "write", || sled.insert(SUMMARY_KEY, next.encode()))?;
-        books.summary = next;
+        let dir = &self.inner.dir;
+        let mut metadata = self.inner.lock();
+        let sled = self.inner.sled();
+        let next = DbSummary { checkpoints: metadata.summary.checkpoints + 1, ..metadata.summary.clone() };
+        run_sled(dir, "write", || sled.insert(SUMMARY_KEY, next.encode()))?;
+        metadata.summary = next;
         sync(dir, &sled)?;
-        Ok(books.summary.checkpoints)
+        Ok(metadata.summary.checkpoints)
     }
 
-    /// Reserves space for this many bytes of changes, beyond what the write-ahead log needs, because sled
-    /// does not survive a full disk during a write. The space then belongs to the database, however full the
-    /// disk gets. If there is enough, twice as much is reserved, so that most calls only check. Blocks on the
-    /// disk.
+    /// Preallocates space for `bytes` of changes, because sled does not survive running out of space during a
+    /// write. Leaves the write-ahead log's reserve untouched. The space stays with the database however full
+    /// the disk gets. Allocates twice as much if possible, so that most calls only check. Blocks on disk I/O.
     ///
-    /// # Errors
-    /// [`DbError::NoRoom`] if there is not enough space now.
-    pub fn make_room(&self, space: &DiskSpace, bytes: u64) -> Result<(), DbError> {
-        self.make_room_beside(space, bytes, 0)
+    /// Fails with [`DbError::NoSpace`] if there is not enough free space.
+    pub fn reserve_space(&self, space: &DiskSpace, bytes: u64) -> Result<(), DbError> {
+        self.reserve_space_with_headroom(space, bytes, 0)
     }
 
-    /// As [`Db::make_room`], and reserves this many more bytes for [`Db::make_room_to_free`].
-    ///
-    /// # Errors
-    /// As [`Db::make_room`].
-    pub fn make_room_beside(&self, space: &DiskSpace, bytes: u64, reserve: u64) -> Result<(), DbError> {
+    /// Like [`Db::reserve_space`], but preallocates `reserve` more bytes for
+    /// [`Db::reserve_space_for_removals`].
+    pub fn reserve_space_with_headroom(
+        &self,
+        space: &DiskSpace,
+        bytes: u64,
+        reserve: u64,
+    ) -> Result<(), DbError> {
         let needed = bytes + reserve;
-        if self.own_room()? >= needed {
+        if self.preallocated_bytes()? >= needed {
             return Ok(());
         }
         let wanted = [needed + bytes, needed].into_iter().find(|wanted| space.has_reserve(*wanted));
-        self.reserve(wanted)
+        self.preallocate(wanted)
     }
 
-    /// Reserves space for changes that free more than they take, here or in the log. They may use the
+    /// Preallocates space for changes that free more than they use, here or in the log. They may use the
     /// reserve, and then any space that the write-ahead log does not need next.
-    ///
-    /// # Errors
-    /// As [`Db::make_room`].
-    pub fn make_room_to_free(&self, space: &DiskSpace, bytes: u64, reserve: u64) -> Result<(), DbError> {
-        let made = self.make_room_beside(space, bytes, reserve);
-        match made {
-            Err(error) if error.is_no_room() && self.own_room()? < bytes => {
-                self.reserve(Some(bytes).filter(|bytes| space.has_last_reserve(*bytes)))
+    pub fn reserve_space_for_removals(
+        &self,
+        space: &DiskSpace,
+        bytes: u64,
+        reserve: u64,
+    ) -> Result<(), DbError> {
+        let result = self.reserve_space_with_headroom(space, bytes, reserve);
+        match result {
+            Err(error) if error.is_no_space() && self.preallocated_bytes()? < bytes => {
+                self.preallocate(Some(bytes).filter(|bytes| space.has_last_reserve(*bytes)))
             }
-            Err(error) if error.is_no_room() => Ok(()),
-            made => made,
+            Err(error) if error.is_no_space() => Ok(()),
+            result => result,
         }
     }
 
-    /// Bytes that are allocated to the database behind the end of its file.
-    fn own_room(&self) -> Result<u64, DbError> {
-        let dir = &self.open.dir;
-        let found = dir.join(SLED_FILE).metadata().map_err(DbError::io("stat", dir))?;
-        Ok((found.blocks() * BLOCK_BYTES).saturating_sub(found.len() + MAP_BYTES_MAX))
+    /// Returns the number of bytes allocated past the end of the database file.
+    fn preallocated_bytes(&self) -> Result<u64, DbError> {
+        let dir = &self.inner.dir;
+        let stat = dir.join(SLED_FILE).metadata().map_err(DbError::io("stat", dir))?;
+        Ok((stat.blocks() * BLOCK_BYTES).saturating_sub(stat.len() + FILE_METADATA_BYTES_MAX))
     }
 
-    /// Allocates this many bytes behind the end of the file.
-    fn reserve(&self, wanted: Option<u64>) -> Result<(), DbError> {
-        let dir = &self.open.dir;
-        let no_room = || DbError::NoRoom { dir: dir.clone() };
-        let wanted = wanted.ok_or_else(no_room)? + MAP_BYTES_MAX;
+    /// Allocates `wanted` bytes past the end of the file.
+    fn preallocate(&self, wanted: Option<u64>) -> Result<(), DbError> {
+        let dir = &self.inner.dir;
+        let no_space = || DbError::NoSpace { dir: dir.clone() };
+        let wanted = wanted.ok_or_else(no_space)? + FILE_METADATA_BYTES_MAX;
         let file = dir.join(SLED_FILE);
         let end = file.metadata().map_err(DbError::io("stat", dir))?.len();
-        let file = when_free(|| File::options().write(true).open(&file)).map_err(DbError::io("open", dir))?;
+        let file =
+            open_with_retry(|| File::options().write(true).open(&file)).map_err(DbError::io("open", dir))?;
         match rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, end, wanted) {
-            // The file system cannot allocate in advance: it must do that there was space.
+            // If the file system cannot preallocate, the free space check has to suffice.
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-            Err(Errno::NOSPC | Errno::DQUOT) => Err(no_room()),
+            Err(Errno::NOSPC | Errno::DQUOT) => Err(no_space()),
             Err(error) => Err(DbError::io("reserve space for", dir)(error.into())),
         }
     }
 
-    /// The count of the last checkpoint, from 1: making the database is one.
+    /// Returns the number of checkpoints so far. Creating the database is the first.
     pub fn checkpoints(&self) -> u64 {
-        self.open.lock().summary.checkpoints
+        self.inner.lock().summary.checkpoints
     }
 }
 
-/// The unit in which the file system reports how much of the disk a file occupies.
+/// The unit in which the file system reports a file's disk usage.
 const BLOCK_BYTES: u64 = 512;
-/// Bytes of metadata that the file system may count for a file.
-const MAP_BYTES_MAX: u64 = 1 << 20;
+/// The most metadata, in bytes, that the file system may count towards a file's disk usage.
+const FILE_METADATA_BYTES_MAX: u64 = 1 << 20;
 
-/// The file in which sled keeps everything.
+/// The name of sled's data file.
 const SLED_FILE: &str = "db";
 
-/// Makes everything durable that sled was given.
+/// Makes all writes to sled durable.
 fn sync(dir: &Path, sled: &sled::Db) -> Result<(), DbError> {
-    guarded(dir, "flush", || sled.flush())?;
+    run_sled(dir, "flush", || sled.flush())?;
     // sled calls sync_file_range, which does not flush the disk's cache.
-    when_free(|| File::open(dir.join(SLED_FILE)))
+    open_with_retry(|| File::open(dir.join(SLED_FILE)))
         .and_then(|file| file.sync_data())
         .map_err(DbError::io("fdatasync", dir))?;
     sync_dir(dir).map_err(DbError::io("sync", dir))
 }
 
-impl Open {
+impl DbInner {
     fn sled(&self) -> sled::Db {
         sled::Db::clone(&self.sled.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().expect("no code panics while it holds the books")
+    fn lock(&self) -> MutexGuard<'_, DbMetadata> {
+        self.metadata.lock().expect("no code panics while it holds the books")
     }
 
-    fn get(&self, full: &[u8]) -> Result<Option<Bytes>, DbError> {
-        let found = guarded(&self.dir, "read", || self.sled().get(full))?;
+    fn get(&self, full_key: &[u8]) -> Result<Option<Bytes>, DbError> {
+        let found = run_sled(&self.dir, "read", || self.sled().get(full_key))?;
         let Some(stored) = found else { return Ok(None) };
-        checked(&self.dir, full, &stored)?;
+        verify_crc(&self.dir, full_key, &stored)?;
         Ok(Some(Bytes::copy_from_slice(&stored[CRC_BYTES..])))
     }
 
     fn apply(&self, changes: impl IntoIterator<Item = (Vec<u8>, Option<Bytes>)>) -> Result<(), DbError> {
-        self.apply_and_end(changes, &[])
+        self.apply_with_emptied_groups(changes, &[])
     }
 
-    /// Applies changes by full key, and updates the summary and the tallies. The groups in `ended` have no
-    /// rows afterwards.
-    fn apply_and_end(
+    /// Applies changes by full key, and updates the summary and the group counters. The groups in
+    /// `emptied_groups` have no rows afterwards.
+    fn apply_with_emptied_groups(
         &self,
         changes: impl IntoIterator<Item = (Vec<u8>, Option<Bytes>)>,
-        ended: &[Bytes],
+        emptied_groups: &[Bytes],
     ) -> Result<(), DbError> {
-        let mut books = self.lock();
+        let mut metadata = self.lock();
         let sled = self.sled();
-        let (mut next, mut batch, mut bytes) = (books.entry(), sled::Batch::default(), 0);
-        for (full, value) in changes {
-            bytes += full.len() + value.as_ref().map_or(0, Bytes::len);
-            if let Some(old) = guarded(&self.dir, "read", || sled.get(&full))? {
-                next.take(&books, &full, books.crc_of(&self.dir, &full, &old)?);
-                next.bytes -= (full.len() + old.len()) as i64;
+        let (mut update, mut batch, mut bytes) = (metadata.begin_update(), sled::Batch::default(), 0);
+        for (full_key, value) in changes {
+            bytes += full_key.len() + value.as_ref().map_or(0, Bytes::len);
+            if let Some(old) = run_sled(&self.dir, "read", || sled.get(&full_key))? {
+                update.remove(&metadata, &full_key, metadata.stored_crc(&self.dir, &full_key, &old)?);
+                update.bytes -= (full_key.len() + old.len()) as i64;
                 bytes += old.len();
             }
             match value {
@@ -271,152 +271,129 @@ impl Open {
                     return Err(DbError::TooLarge { bytes: value.len(), bytes_max: VALUE_BYTES_MAX });
                 }
                 Some(value) => {
-                    let crc = crc(&full, &value);
-                    next.add(&books, &full, crc);
-                    next.bytes += (full.len() + CRC_BYTES + value.len()) as i64;
-                    batch.insert(full, [&crc.to_le_bytes()[..], &value].concat());
+                    let crc = crc(&full_key, &value);
+                    update.add(&metadata, &full_key, crc);
+                    update.bytes += (full_key.len() + CRC_BYTES + value.len()) as i64;
+                    batch.insert(full_key, [&crc.to_le_bytes()[..], &value].concat());
                 }
-                None => batch.remove(full),
+                None => batch.remove(full_key),
             }
         }
-        ended.iter().for_each(|group| next.end(&books, group));
-        let summary = books.close(&next, &mut batch);
+        emptied_groups.iter().for_each(|group| update.clear_group(&metadata, group));
+        let summary = metadata.write_update(&update, &mut batch);
         write(&self.dir, "write", (&sled, bytes), || sled.apply_batch(batch))?;
-        books.take_over(next, summary);
+        metadata.commit_update(update, summary);
         Ok(())
     }
 }
 
 impl Table {
-    fn full(&self, key: &[u8]) -> Vec<u8> {
-        [&self.name, &[PLAIN][..], key].concat()
+    fn full_key(&self, key: &[u8]) -> Vec<u8> {
+        [&self.name, &[KEY_SEPARATOR][..], key].concat()
     }
 
-    /// The value at `key`.
-    ///
-    /// # Errors
-    /// [`DbError::Damaged`] if its checksum is wrong.
+    /// Returns the value at `key`. Fails with [`DbError::Damaged`] on a checksum mismatch.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DbError> {
-        self.open.get(&self.full(key))
+        self.inner.get(&self.full_key(key))
     }
 
-    /// The length of the value at `key`, in bytes, without reading it whole.
-    ///
-    /// # Errors
-    /// [`DbError::Damaged`] if it is too short to be one.
+    /// Returns the length of the value at `key` without verifying or copying it. Fails with
+    /// [`DbError::Damaged`] if the value is too short to have a checksum.
     pub fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, DbError> {
-        let dir = &self.open.dir;
-        let found = guarded(dir, "read", || self.open.sled().get(self.full(key)))?;
+        let dir = &self.inner.dir;
+        let found = run_sled(dir, "read", || self.inner.sled().get(self.full_key(key)))?;
         let Some(stored) = found else { return Ok(None) };
         let bytes = stored.len().checked_sub(CRC_BYTES);
         bytes.map(Some).ok_or_else(|| DbError::damaged(dir, "a value has no checksum"))
     }
 
-    /// Sets a value of at most [`VALUE_BYTES_MAX`]. Durable after the next checkpoint.
-    ///
-    /// # Errors
-    /// Nothing was changed.
+    /// Sets a value of at most [`VALUE_BYTES_MAX`]. Durable after the next checkpoint. Changes nothing on
+    /// error.
     pub fn put(&self, key: &[u8], value: &[u8]) -> Result<(), DbError> {
-        self.open.apply([(self.full(key), Some(Bytes::copy_from_slice(value)))])
+        self.inner.apply([(self.full_key(key), Some(Bytes::copy_from_slice(value)))])
     }
 
-    /// Removes a value. Durable after the next checkpoint.
-    ///
-    /// # Errors
-    /// Nothing was changed.
+    /// Removes a value. Durable after the next checkpoint. Changes nothing on error.
     pub fn remove(&self, key: &[u8]) -> Result<(), DbError> {
-        self.open.apply([(self.full(key), None)])
+        self.inner.apply([(self.full_key(key), None)])
     }
 
-    /// Applies changes, all or none. Durable after the next checkpoint.
-    ///
-    /// # Errors
-    /// Nothing was changed.
+    /// Applies a batch atomically. Durable after the next checkpoint. Changes nothing on error.
     pub fn apply(&self, batch: Batch) -> Result<(), DbError> {
-        let changes = batch.changes.into_iter().map(|(key, value)| (self.full(&key), value));
-        self.open.apply_and_end(changes, &batch.ended)
+        let changes = batch.changes.into_iter().map(|(key, value)| (self.full_key(&key), value));
+        self.inner.apply_with_emptied_groups(changes, &batch.emptied_groups)
     }
 
-    /// Accepts what is left of a damaged group as complete, and removes rows with wrong checksums. Durable
-    /// after the next checkpoint.
-    ///
-    /// # Errors
-    /// Nothing was changed.
-    pub fn accept(&self, group: &[u8]) -> Result<(), DbError> {
-        let dir = &self.open.dir;
-        let mut books = self.open.lock();
-        let sled = self.open.sled();
-        let (mut next, mut batch) = (books.entry(), sled::Batch::default());
-        next.end(&books, group);
-        let (mut rows, mut bytes) = (sled.scan_prefix(self.full(group)), 0);
-        while let Some((full, stored)) = guarded(dir, "read", || rows.next().transpose())? {
-            bytes += full.len() + stored.len();
-            match checked(dir, &full, &stored) {
-                Ok(crc) => next.add(&books, &full, crc),
-                Err(_) => batch.remove(full),
+    /// Accepts the remaining rows of a damaged group as complete, and removes rows with bad checksums.
+    /// Durable after the next checkpoint. Changes nothing on error.
+    pub fn accept_data_loss(&self, group: &[u8]) -> Result<(), DbError> {
+        let dir = &self.inner.dir;
+        let mut metadata = self.inner.lock();
+        let sled = self.inner.sled();
+        let (mut update, mut batch) = (metadata.begin_update(), sled::Batch::default());
+        update.clear_group(&metadata, group);
+        let (mut rows, mut bytes) = (sled.scan_prefix(self.full_key(group)), 0);
+        while let Some((full_key, stored)) = run_sled(dir, "read", || rows.next().transpose())? {
+            bytes += full_key.len() + stored.len();
+            match verify_crc(dir, &full_key, &stored) {
+                Ok(crc) => update.add(&metadata, &full_key, crc),
+                Err(_) => batch.remove(full_key),
             }
         }
-        let summary = books.close(&next, &mut batch);
+        let summary = metadata.write_update(&update, &mut batch);
         write(dir, "write", (&sled, bytes), || sled.apply_batch(batch))?;
-        books.take_over(next, summary);
-        books.accept(group);
+        metadata.commit_update(update, summary);
+        metadata.clear_damage(group);
         Ok(())
     }
 
-    /// Up to `limit` values with keys in `keys`, in order.
-    ///
-    /// # Errors
-    /// [`DbError::Damaged`] if a checksum is wrong.
+    /// Returns up to `limit` rows with keys in `keys`, in order. Fails with [`DbError::Damaged`] on a
+    /// checksum mismatch.
     pub fn scan(&self, keys: Range<&[u8]>, limit: usize) -> Result<Vec<(Bytes, Bytes)>, DbError> {
-        self.scan_full(self.full(keys.start)..self.full(keys.end), limit)
+        self.scan_full_keys(self.full_key(keys.start)..self.full_key(keys.end), limit)
     }
 
-    /// Up to `limit` keys in `keys`, in order, whatever has become of their values.
-    ///
-    /// # Errors
-    /// The database cannot be read.
+    /// Returns up to `limit` keys in `keys`, in order, without verifying their values.
     pub fn keys(&self, keys: Range<&[u8]>, limit: usize) -> Result<Vec<Bytes>, DbError> {
-        let keys = self.full(keys.start)..self.full(keys.end);
+        let keys = self.full_key(keys.start)..self.full_key(keys.end);
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut entries, mut found) = (self.open.sled().range(keys), Vec::new());
+        let (mut entries, mut found) = (self.inner.sled().range(keys), Vec::new());
         while found.len() < limit
-            && let Some((full, _)) = guarded(&self.open.dir, "read", || entries.next().transpose())?
+            && let Some((full_key, _)) = run_sled(&self.inner.dir, "read", || entries.next().transpose())?
         {
-            found.push(Bytes::copy_from_slice(&full[self.name.len() + 1..]));
+            found.push(Bytes::copy_from_slice(&full_key[self.name.len() + 1..]));
         }
         Ok(found)
     }
 
-    /// Up to `limit` values from key `start` on, in order.
-    ///
-    /// # Errors
-    /// [`DbError::Damaged`] if a checksum is wrong.
+    /// Returns up to `limit` rows starting at `start`, in order. Fails with [`DbError::Damaged`] on a
+    /// checksum mismatch.
     pub fn scan_from(&self, start: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, DbError> {
-        let end = [&self.name, &[PLAIN + 1][..]].concat();
-        self.scan_full(self.full(start)..end, limit)
+        let end = [&self.name, &[KEY_SEPARATOR + 1][..]].concat();
+        self.scan_full_keys(self.full_key(start)..end, limit)
     }
 
-    fn scan_full(&self, keys: Range<Vec<u8>>, limit: usize) -> Result<Vec<(Bytes, Bytes)>, DbError> {
+    fn scan_full_keys(&self, keys: Range<Vec<u8>>, limit: usize) -> Result<Vec<(Bytes, Bytes)>, DbError> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let dir = &self.open.dir;
-        let (mut entries, mut found) = (self.open.sled().range(keys), Vec::new());
+        let dir = &self.inner.dir;
+        let (mut entries, mut found) = (self.inner.sled().range(keys), Vec::new());
         while found.len() < limit
-            && let Some((full, stored)) = guarded(dir, "read", || entries.next().transpose())?
+            && let Some((full_key, stored)) = run_sled(dir, "read", || entries.next().transpose())?
         {
-            checked(dir, &full, &stored)?;
-            let key = Bytes::copy_from_slice(&full[self.name.len() + 1..]);
+            verify_crc(dir, &full_key, &stored)?;
+            let key = Bytes::copy_from_slice(&full_key[self.name.len() + 1..]);
             found.push((key, Bytes::copy_from_slice(&stored[CRC_BYTES..])));
         }
         Ok(found)
     }
 }
 
-/// Runs one of sled's operations; on damage it may panic.
-fn guarded<T>(dir: &Path, step: &'static str, run: impl FnOnce() -> sled::Result<T>) -> Result<T, DbError> {
+/// Runs a sled operation and converts its errors and panics. sled may panic on damaged data.
+fn run_sled<T>(dir: &Path, step: &'static str, run: impl FnOnce() -> sled::Result<T>) -> Result<T, DbError> {
     match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(sled::Error::Io(source))) => Err(DbError::io(step, dir)(source)),
@@ -425,29 +402,33 @@ fn guarded<T>(dir: &Path, step: &'static str, run: impl FnOnce() -> sled::Result
     }
 }
 
-/// The checksum of an entry; its key is part of it, so that values cannot change places.
-fn crc(full: &[u8], value: &[u8]) -> u32 {
+/// Returns the checksum of an entry. It covers the key, so that a value under the wrong key is detected.
+fn crc(full_key: &[u8], value: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&(full.len() as u64).to_le_bytes());
-    hasher.update(full);
+    hasher.update(&(full_key.len() as u64).to_le_bytes());
+    hasher.update(full_key);
     hasher.update(value);
     hasher.finalize()
 }
 
-/// Whether a row is what was written: for a summary, that it is one.
-fn checks(full: &[u8], stored: &[u8]) -> bool {
-    if full == SUMMARY_KEY { Summary::checks(stored) } else { checked(Path::new(""), full, stored).is_ok() }
+/// Returns whether a row, which may be the summary, has a valid checksum.
+fn is_intact(full_key: &[u8], stored: &[u8]) -> bool {
+    if full_key == SUMMARY_KEY {
+        DbSummary::is_intact(stored)
+    } else {
+        verify_crc(Path::new(""), full_key, stored).is_ok()
+    }
 }
 
-/// The checksum that an entry was stored with, if it is right.
-fn checked(dir: &Path, full: &[u8], stored: &[u8]) -> Result<u32, DbError> {
-    let wrong = || {
+/// Verifies an entry's stored checksum and returns it.
+fn verify_crc(dir: &Path, full_key: &[u8], stored: &[u8]) -> Result<u32, DbError> {
+    let mismatch = || {
         DbError::damaged(
             dir,
-            format!("checksum mismatch in the value at {:?}", String::from_utf8_lossy(full)),
+            format!("checksum mismatch in the value at {:?}", String::from_utf8_lossy(full_key)),
         )
     };
-    let (found, value) = stored.split_first_chunk::<CRC_BYTES>().ok_or_else(wrong)?;
+    let (found, value) = stored.split_first_chunk::<CRC_BYTES>().ok_or_else(mismatch)?;
     let found = u32::from_le_bytes(*found);
-    if found == crc(full, value) { Ok(found) } else { Err(wrong()) }
+    if found == crc(full_key, value) { Ok(found) } else { Err(mismatch()) }
 }

@@ -1,4 +1,4 @@
-//! Opens files when the process or the machine has no free file descriptors, which is temporary.
+//! Retries opening a file while the process or machine is temporarily out of file descriptors.
 
 use std::io;
 use std::thread;
@@ -6,17 +6,18 @@ use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 
-/// How long to try: by then some connections, which use most of them, have been closed.
+/// How long to retry. Connections use most descriptors, and some will have closed by then.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Between two tries.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Opens something, and tries again as long as no descriptor is free. Blocks in the meantime.
-pub(crate) fn when_free<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let begun = Instant::now();
+/// Calls `open`, and retries while no file descriptor is available. Blocks between attempts.
+pub(crate) fn open_with_retry<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let started = Instant::now();
     loop {
         match open() {
-            Err(error) if is_out_of_files(&error) && begun.elapsed() < WAIT_MAX => thread::sleep(PAUSE),
+            Err(error) if is_out_of_files(&error) && started.elapsed() < WAIT_MAX => {
+                thread::sleep(RETRY_INTERVAL)
+            }
             opened => return opened,
         }
     }
@@ -31,10 +32,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_opened_once_others_are_closed() {
-        let mut left = vec![Errno::MFILE, Errno::NFILE];
-        let opened = when_free(|| left.pop().map_or(Ok(7), |errno| Err(errno.into())));
+    fn retries_only_when_out_of_descriptors() {
+        let mut errors = vec![Errno::MFILE, Errno::NFILE];
+        let opened = open_with_retry(|| errors.pop().map_or(Ok(7), |errno| Err(errno.into())));
         assert_eq!(opened.unwrap(), 7);
-        assert!(when_free(|| Err::<(), _>(Errno::NOENT.into())).is_err(), "that does not pass");
+        assert!(open_with_retry(|| Err::<(), _>(Errno::NOENT.into())).is_err(), "that does not pass");
     }
 }

@@ -2,9 +2,9 @@
 
 use std::io::{self, ErrorKind};
 
-/// A write or fdatasync failed (`EX_IOERR`): nobody knows what is on the disk.
+/// A write or fdatasync failed (`EX_IOERR`), so the contents of the disk are unknown.
 pub const EXIT_DISK_FAILED: u8 = 74;
-/// The disk is full to the last reserve (`EX_CANTCREAT`).
+/// The disk is full, including the last reserve (`EX_CANTCREAT`).
 pub const EXIT_DISK_FULL: u8 = 73;
 /// Data on the disk is damaged, or lost beyond repair (`EX_DATAERR`).
 pub const EXIT_DAMAGED: u8 = 65;
@@ -12,9 +12,9 @@ pub const EXIT_DAMAGED: u8 = 65;
 /// binary.
 pub const EXIT_NEWER_BUILD: u8 = 76;
 
-/// The code for a file operation that has failed. A file that belongs to somebody else, or a path that leads
-/// elsewhere, is no fault of the disk.
-pub(crate) fn code_of(error: &io::Error) -> u8 {
+/// Returns the exit code for a failed file operation. Wrong permissions or a wrong path are not disk
+/// failures.
+pub(crate) fn io_exit_code(error: &io::Error) -> u8 {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => EXIT_DISK_FULL,
         ErrorKind::PermissionDenied

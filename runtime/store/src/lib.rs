@@ -1,15 +1,15 @@
-//! Owns what a node keeps on disk: the write-ahead log that every promise rests on, and the sled databases
-//! that can be rebuilt from it or from peers.
+//! A node's on-disk storage: the write-ahead log, which all durability guarantees depend on, and the sled
+//! databases, which can be rebuilt from the log or from peers.
 //!
-//! It must never know what the bytes mean: no Raft, no shard map, no workload. It knows logs by number,
-//! registers by slot, tables by name.
+//! This crate treats all data as opaque bytes, and must not know about Raft, the shard map or workloads. Logs
+//! are identified by number, registers by slot and tables by name.
 //!
 //! In reading order:
-//! - [`exit`]: the codes that a process ends with over its disk;
-//! - [`data_dir`]: the data directory, its lock, and small files written durably;
+//! - [`exit`]: process exit codes for disk errors;
+//! - [`data_dir`]: the data directory, its lock, and durable writes of small files;
 //! - [`wal`]: the write-ahead log;
-//! - [`space`]: how much room the disk has;
-//! - [`db`]: checksummed tables over sled, the only place that names it.
+//! - [`space`]: free disk space;
+//! - [`db`]: checksummed tables over sled. No other module uses sled.
 
 #![forbid(unsafe_code)]
 
@@ -23,5 +23,7 @@ pub mod wal;
 pub use data_dir::{DataDir, DataDirError};
 pub use db::{Batch, Db, DbError, Table};
 pub use exit::{EXIT_DAMAGED, EXIT_DISK_FAILED, EXIT_DISK_FULL, EXIT_NEWER_BUILD};
-pub use space::{DiskSpace, LogRoom, SpaceMarks, SpaceReport};
-pub use wal::{LogId, Progress, Record, Recovery, Ticket, Wal, WalError, WalOptions, WalStats, WriteSeq};
+pub use space::{DiskSpace, LogSpace, SpaceReport, SpaceWatermarks};
+pub use wal::{
+    LogId, Record, RecoveryReport, Wal, WalError, WalOptions, WalProgress, WalStats, WriteSeq, WriteTicket,
+};

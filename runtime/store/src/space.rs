@@ -1,8 +1,8 @@
-//! Space on the disk: how much is left, and whether that is enough to take on more.
+//! Tracks free disk space, and whether it is enough to accept more work.
 //!
-//! Between the two marks the answer stays what it was, so that a node does not alternate between full and not
-//! full. Work that was accepted earlier is written to the space below the low mark.
-//! [`DiskSpace::has_reserve`] says how much of that is left for work that can wait.
+//! The two watermarks provide hysteresis, so that a node does not flap between full and not full. Work that
+//! was already accepted is written to the space below the low watermark. [`DiskSpace::has_reserve`] checks
+//! how much of that space is left for work that can wait.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,32 +10,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Bytes that are left to the write-ahead log, which must continue whatever else waits: some segments of its
-/// default size.
+/// Bytes reserved for the write-ahead log, which must make progress even when other work waits. Enough for a
+/// few segments of the default size.
 pub const LOG_RESERVE_BYTES: u64 = 64 << 20;
 
-/// Bytes that work which frees space must leave to the log: its next segment, of the default size, and as
-/// much again.
+/// Bytes that even work that frees space must leave for the log: twice the default segment size.
 const LAST_RESERVE_BYTES: u64 = 32 << 20;
 
-/// How much room a disk must have.
+/// The free space thresholds for a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SpaceMarks {
-    /// With less than this, in bytes, the disk counts as full.
+pub struct SpaceWatermarks {
+    /// The disk counts as full when it has fewer free bytes than this.
     pub low_bytes: u64,
-    /// Once full, it counts as full until it has this much, in bytes.
+    /// A full disk counts as full until it has this many free bytes.
     pub high_bytes: u64,
 }
 
-impl Default for SpaceMarks {
-    fn default() -> SpaceMarks {
-        // Four times what is left to the log: for work in progress when the low mark is crossed, a round of
-        // flushes, and the node's other databases.
-        SpaceMarks { low_bytes: 256 << 20, high_bytes: 512 << 20 }
+impl Default for SpaceWatermarks {
+    fn default() -> SpaceWatermarks {
+        // Four times the log's reserve. It covers work in progress when the low watermark is crossed, a round
+        // of flushes, and the node's other databases.
+        SpaceWatermarks { low_bytes: 256 << 20, high_bytes: 512 << 20 }
     }
 }
 
-/// How the disk stood when it was last looked at.
+/// The result of the last free space check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpaceReport {
     /// Bytes that this process could still write.
@@ -44,143 +43,134 @@ pub struct SpaceReport {
     pub full: bool,
 }
 
-/// A view of the room on the disk of a data directory; cheap to clone.
+/// A monitor of the free space on a data directory's disk. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DiskSpace {
-    inner: Arc<Inner>,
+    inner: Arc<DiskSpaceInner>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct DiskSpaceInner {
     dir: PathBuf,
-    marks: SpaceMarks,
+    marks: SpaceWatermarks,
     free: AtomicU64,
     full: AtomicBool,
-    /// Since when, in milliseconds after `opened`.
+    /// The time at which the disk became full, in milliseconds after `opened`.
     full_since_ms: AtomicU64,
     opened: Instant,
-    /// A write found no space, whatever the file system reports.
-    refused: AtomicBool,
-    /// There is not even enough for deletions.
+    /// A write ran out of space, whatever the file system reports.
+    log_out_of_space: AtomicBool,
+    /// There is not even enough space for deletions.
     exhausted: AtomicBool,
 }
 
 impl DiskSpace {
-    /// Looks at the disk of a directory, which must be there.
-    ///
-    /// # Errors
-    /// The file system does not say how full it is.
-    pub fn open(dir: &Path, marks: SpaceMarks) -> io::Result<DiskSpace> {
-        let inner = Inner {
+    /// Starts monitoring the disk of `dir`, which must exist.
+    pub fn open(dir: &Path, marks: SpaceWatermarks) -> io::Result<DiskSpace> {
+        let inner = DiskSpaceInner {
             dir: dir.to_path_buf(),
             marks,
             free: AtomicU64::new(0),
             full: AtomicBool::new(false),
             full_since_ms: AtomicU64::new(0),
             opened: Instant::now(),
-            refused: AtomicBool::new(false),
+            log_out_of_space: AtomicBool::new(false),
             exhausted: AtomicBool::new(false),
         };
         let space = DiskSpace { inner: Arc::new(inner) };
-        space.look()?;
+        space.refresh()?;
         Ok(space)
     }
 
-    /// Looks at the disk again. Blocks on it.
-    ///
-    /// # Errors
-    /// The file system does not say how full it is; the answers stay what they were.
-    pub fn look(&self) -> io::Result<SpaceReport> {
+    /// Checks the free space again. Blocks on disk I/O. Keeps the previous result on error.
+    pub fn refresh(&self) -> io::Result<SpaceReport> {
         let inner = &self.inner;
         let stat = rustix::fs::statvfs(&inner.dir)?;
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
         inner.free.store(free, Ordering::Release);
         let mark =
             if inner.full.load(Ordering::Acquire) { inner.marks.high_bytes } else { inner.marks.low_bytes };
-        let full = free < mark || inner.refused.load(Ordering::Acquire);
-        inner.set_full(full);
-        Ok(SpaceReport { free_bytes: free, full })
+        let is_full = free < mark || inner.log_out_of_space.load(Ordering::Acquire);
+        inner.set_full(is_full);
+        Ok(SpaceReport { free_bytes: free, full: is_full })
     }
 
-    /// Notes whether the write-ahead log finds space for its next segment.
-    pub fn note_log(&self, room: LogRoom) {
-        self.inner.refused.store(room != LogRoom::Enough, Ordering::Release);
-        self.inner.exhausted.store(room == LogRoom::Refused, Ordering::Release);
-        if room != LogRoom::Enough {
+    /// Records whether the write-ahead log has space for its next segment.
+    pub fn set_log_space(&self, log_space: LogSpace) {
+        self.inner.log_out_of_space.store(log_space != LogSpace::Enough, Ordering::Release);
+        self.inner.exhausted.store(log_space == LogSpace::Exhausted, Ordering::Release);
+        if log_space != LogSpace::Enough {
             self.inner.set_full(true);
         }
     }
 
-    /// How the disk stood when it was last looked at.
+    /// Returns the result of the last check.
     pub fn report(&self) -> SpaceReport {
         SpaceReport { free_bytes: self.inner.free.load(Ordering::Acquire), full: self.is_full() }
     }
 
-    /// Whether the disk was full when last checked, so that nothing new is taken on.
+    /// Returns whether the disk was full at the last check. No new work is accepted while it is full.
     pub fn is_full(&self) -> bool {
         self.inner.full.load(Ordering::Acquire)
     }
 
-    /// Whether work that frees space can be taken on, although the disk is full.
-    pub fn takes_removals(&self) -> bool {
+    /// Returns whether work that frees space can be accepted, even though the disk is full.
+    pub fn accepts_removals(&self) -> bool {
         !self.inner.exhausted.load(Ordering::Acquire)
     }
 
-    /// For how long it has counted as full; nothing, if it does not.
+    /// Returns how long the disk has been full, or `None` if it is not full.
     pub fn full_for(&self) -> Option<Duration> {
         let since = Duration::from_millis(self.inner.full_since_ms.load(Ordering::Acquire));
         self.is_full().then(|| self.inner.opened.elapsed().saturating_sub(since))
     }
 
-    /// Whether this many bytes can be written now without touching what is left to the log. Blocks on the
-    /// disk.
+    /// Returns whether `bytes` can be written now without using the log's reserve. Blocks on disk I/O.
     pub fn has_reserve(&self, bytes: u64) -> bool {
-        let kept = LOG_RESERVE_BYTES.min(self.inner.marks.low_bytes / 2);
-        self.look().is_ok_and(|report| report.free_bytes >= kept.saturating_add(bytes))
+        let reserved = LOG_RESERVE_BYTES.min(self.inner.marks.low_bytes / 2);
+        self.refresh().is_ok_and(|report| report.free_bytes >= reserved.saturating_add(bytes))
     }
 
-    /// Whether this many bytes can be written that free others, however little is left. The log keeps space
-    /// for its next segment. Blocks on the disk.
+    /// Returns whether `bytes` can be written by work that frees space, while leaving space for the log's
+    /// next segment. Blocks on disk I/O.
     pub fn has_last_reserve(&self, bytes: u64) -> bool {
-        let kept = LAST_RESERVE_BYTES.min(self.inner.marks.low_bytes / 4);
-        self.look().is_ok_and(|report| report.free_bytes >= kept.saturating_add(bytes))
+        let reserved = LAST_RESERVE_BYTES.min(self.inner.marks.low_bytes / 4);
+        self.refresh().is_ok_and(|report| report.free_bytes >= reserved.saturating_add(bytes))
     }
 
-    /// Whether this many bytes can be written without the disk being full afterwards. Blocks on the disk.
-    pub fn has_room_for(&self, bytes: u64) -> bool {
+    /// Returns whether `bytes` can be written without making the disk full. Blocks on disk I/O.
+    pub fn has_space_for(&self, bytes: u64) -> bool {
         let low = self.inner.marks.low_bytes;
-        self.look().is_ok_and(|report| !report.full && report.free_bytes >= low.saturating_add(bytes))
+        self.refresh().is_ok_and(|report| !report.full && report.free_bytes >= low.saturating_add(bytes))
     }
 
-    /// The marks.
-    pub fn marks(&self) -> SpaceMarks {
+    pub fn marks(&self) -> SpaceWatermarks {
         self.inner.marks
     }
 
-    /// The data directory.
     pub fn dir(&self) -> &Path {
         &self.inner.dir
     }
 }
 
-impl Inner {
-    fn set_full(&self, full: bool) {
-        if full && !self.full.load(Ordering::Acquire) {
+impl DiskSpaceInner {
+    fn set_full(&self, is_full: bool) {
+        if is_full && !self.full.load(Ordering::Acquire) {
             self.full_since_ms.store(self.opened.elapsed().as_millis() as u64, Ordering::Release);
         }
-        self.full.store(full, Ordering::Release);
+        self.full.store(is_full, Ordering::Release);
     }
 }
 
-/// Whether the log has room for its next segment.
+/// The availability of space for the log's next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogRoom {
-    /// It has, or does not need one yet.
+pub enum LogSpace {
+    /// There is space, or the log does not need another segment yet.
     Enough,
-    /// It could not create the next segment: the rest is for deletions.
+    /// The next segment could not be created. The remaining space is for deletions.
     Scarce,
-    /// And too little is left even for those.
-    Refused,
+    /// There is not even enough space for deletions.
+    Exhausted,
 }
 
 #[cfg(test)]
@@ -188,29 +178,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn between_the_marks_the_answer_stays_what_it_was() {
+    fn low_watermark_decides_initial_state() {
         let dir = tempfile::tempdir().unwrap();
-        let free = DiskSpace::open(dir.path(), SpaceMarks::default()).unwrap().report().free_bytes;
+        let free = DiskSpace::open(dir.path(), SpaceWatermarks::default()).unwrap().report().free_bytes;
         let open = |low_bytes, high_bytes| {
-            DiskSpace::open(dir.path(), SpaceMarks { low_bytes, high_bytes }).unwrap()
+            DiskSpace::open(dir.path(), SpaceWatermarks { low_bytes, high_bytes }).unwrap()
         };
         assert!(!open(free / 2, free.saturating_mul(2)).is_full(), "above the low mark");
-        let full = open(free.saturating_mul(2), free.saturating_mul(2));
-        assert!(full.is_full() && full.full_for().is_some());
-        assert!(!full.has_room_for(0));
+        let full_disk = open(free.saturating_mul(2), free.saturating_mul(2));
+        assert!(full_disk.is_full() && full_disk.full_for().is_some());
+        assert!(!full_disk.has_space_for(0));
     }
 
     #[test]
-    fn a_log_without_room_makes_the_disk_full_until_it_has_some() {
+    fn log_without_space_marks_disk_full() {
         let dir = tempfile::tempdir().unwrap();
-        let space = DiskSpace::open(dir.path(), SpaceMarks { low_bytes: 1, high_bytes: 1 }).unwrap();
-        space.note_log(LogRoom::Scarce);
-        assert!(space.is_full() && space.takes_removals());
-        assert!(space.look().unwrap().full, "the file system's word does not end it");
-        space.note_log(LogRoom::Refused);
-        assert!(space.is_full() && !space.takes_removals());
-        space.note_log(LogRoom::Enough);
+        let space = DiskSpace::open(dir.path(), SpaceWatermarks { low_bytes: 1, high_bytes: 1 }).unwrap();
+        space.set_log_space(LogSpace::Scarce);
+        assert!(space.is_full() && space.accepts_removals());
+        assert!(space.refresh().unwrap().full, "the file system's word does not end it");
+        space.set_log_space(LogSpace::Exhausted);
+        assert!(space.is_full() && !space.accepts_removals());
+        space.set_log_space(LogSpace::Enough);
         assert!(space.is_full(), "not before it was looked at");
-        assert!(!space.look().unwrap().full);
+        assert!(!space.refresh().unwrap().full);
     }
 }

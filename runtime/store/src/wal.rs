@@ -1,21 +1,21 @@
 //! The node's write-ahead log: many logs and registers in one sequence of segment files.
 //!
-//! Submissions are queued in order. One writer thread takes all that is queued, writes it as one batch and
-//! syncs once; so what is durable is always a prefix of what was submitted, and the records of one submission
-//! are durable together. Readers see a submission as soon as it is queued. The bytes are drawn in `format`;
-//! telling a torn tail from damage is explained there too.
+//! Submissions are queued in order. One writer thread drains the queue, writes it as one batch and syncs
+//! once. So the durable records are always a prefix of the submitted ones, and each submission is atomic.
+//! Readers see a submission as soon as it is queued. `format` documents the file layout, and how a torn tail
+//! is distinguished from damage.
 //!
-//! In reading order: `record`, `format`, `segment`, `entries`, `index`, `recover`, `core`, `writer`, `clean`,
-//! `ticket`.
+//! In reading order: `record`, `format`, `segment`, `entries`, `index`, `recovery`, `core`, `writer`,
+//! `cleaner`, `ticket`.
 
-mod clean;
+mod cleaner;
 mod core;
 mod entries;
 mod error;
 mod format;
 mod index;
 mod record;
-mod recover;
+mod recovery;
 mod segment;
 mod slots;
 mod ticket;
@@ -31,29 +31,29 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use shardloom_sharding::ids::{Boot, DiskId};
 
-use self::core::{Core, Room};
-use format::{FRAMES_START, Header};
-use index::{Found, Index};
+use self::core::{SpaceAccess, WalCore};
+use format::{FRAMES_START, SegmentHeader};
+use index::{EntrySource, WalIndex};
 use segment::Segment;
-use writer::Writer;
+use writer::WalWriter;
 
 pub use error::WalError;
 pub use record::{LogId, Record};
 pub use slots::SLOT_RESERVED;
-pub use ticket::{Progress, Ticket, WriteSeq};
+pub use ticket::{WalProgress, WriteSeq, WriteTicket};
 pub use writer::SKIPS_FDATASYNC;
 
-/// The limits of a log.
+/// The size limits of a write-ahead log.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
-    /// The size of a segment file, in bytes; it is zero-filled ahead of use, because a write into allocated
-    /// blocks spares fdatasync the file system's journal.
+    /// The size of a segment file, in bytes. Segments are zero-filled in advance, because fdatasync can skip
+    /// the file system's journal after a write to allocated blocks.
     pub segment_bytes: u64,
-    /// How much may be queued and not yet durable, in bytes (each record counts its payload and a fixed
-    /// cost): the bound of one group commit, and of one submission. At most a quarter of a segment.
+    /// The limit on bytes that are queued but not yet durable. Each record counts as its payload plus a fixed
+    /// cost. This also limits one group commit and one submission. At most a quarter of a segment.
     pub queue_bytes_max: usize,
-    /// How many bytes of durable entries stay in memory for readers of recent entries. By default half as
-    /// much again as the states of shards may be behind their logs, so that flushes need not read the disk.
+    /// The limit on bytes of durable entries cached for readers of recent entries. The default is 1.5 times
+    /// the amount by which shard states may lag their logs, so that flushes need not read from disk.
     pub cache_bytes_max: usize,
 }
 
@@ -63,44 +63,45 @@ impl Default for WalOptions {
     }
 }
 
-/// What was found when the log was opened.
+/// The result of opening the log.
 #[derive(Clone, Debug)]
-pub struct Recovery {
-    /// The identity of this log; made with it.
+pub struct RecoveryReport {
+    /// The log's identity, generated when it was created.
     pub disk: DiskId,
-    /// How often the log has been opened, this time included; durable.
+    /// The number of times the log has been opened, including this time. Durable.
     pub boot: Boot,
-    /// How many bytes of a torn tail were cut off; 0 after an orderly end.
+    /// The size of the torn tail that was truncated. 0 after a clean shutdown.
     pub torn_bytes: u64,
-    /// How many segment files were read.
+    /// The number of segment files read.
     pub segments: usize,
 }
 
-/// Figures for metrics.
+/// Statistics for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WalStats {
     /// Group commits since the log was opened, one fdatasync each.
     pub commits: u64,
     /// Records written since the log was opened.
     pub records: u64,
-    /// Records written again to free old segments.
-    pub carried: u64,
+    /// Records rewritten to free old segments.
+    pub relocated: u64,
     /// Bytes written since the log was opened.
     pub written_bytes: u64,
     /// Microseconds spent in fdatasync since the log was opened.
     pub sync_us: u64,
-    /// Segment files at present.
+    /// The current number of segment files.
     pub segments: u64,
-    /// Bytes of the segments that are still needed.
+    /// Bytes in the segments that are still needed.
     pub live_bytes: u64,
 }
 
-/// The smallest segment: below it the limits of one batch make no sense.
+/// The minimum segment size. The batch limits make no sense below it.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
-/// The part of the last segment on a full disk that is reserved for what must be written in any case: votes,
-/// seals, and what frees space.
-const KEPT_FRACTION: u64 = 4;
-/// A batch, what was queued and as much again that is carried over, takes at most half of a segment.
+/// The fraction (1/n) of the last segment on a full disk that is reserved for essential records: votes,
+/// seals, and records that free space.
+const ESSENTIAL_FRACTION: u64 = 4;
+/// The queue is limited to 1/n of a segment. A batch holds the queued records plus up to as much relocated
+/// data, so it takes at most half a segment.
 const QUEUE_FRACTION: u64 = 4;
 
 impl WalOptions {
@@ -115,155 +116,151 @@ impl WalOptions {
     }
 }
 
-/// The write-ahead log; a cheap handle to it. When the last handle goes, what was submitted is written, then
-/// the log is closed.
+/// A handle to the write-ahead log. Cheap to clone. Dropping the last handle writes all submitted records and
+/// closes the log.
 #[derive(Clone, Debug)]
 pub struct Wal {
-    open: Arc<Open>,
+    inner: Arc<WalInner>,
 }
 
 #[derive(Debug)]
-struct Open {
-    core: Arc<Core>,
+struct WalInner {
+    core: Arc<WalCore>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Drop for Open {
+impl Drop for WalInner {
     fn drop(&mut self) {
         self.close();
     }
 }
 
-impl Open {
+impl WalInner {
     fn close(&self) {
         self.core.lock().closing = true;
         self.core.wake.notify_one();
         let writer = self.writer.lock().expect("no code panics while it holds this lock").take();
         if let Some(writer) = writer {
-            // A writer that panicked has told everybody already.
+            // A writer that panicked has already notified all waiters.
             let _ = writer.join();
         }
     }
 }
 
 impl Wal {
-    /// Opens the log in `dir`, or makes it. Blocks on the disk. One process at a time: see
+    /// Opens or creates the log in `dir`. Blocks on disk I/O. Only one process may open it at a time: see
     /// [`crate::DataDir`].
     ///
-    /// # Errors
-    /// [`WalError::Damaged`] and [`WalError::NewerVersion`] leave the directory as it was.
-    pub fn open(dir: &Path, options: WalOptions) -> Result<(Wal, Recovery), WalError> {
+    /// [`WalError::Damaged`] and [`WalError::NewerVersion`] leave the directory unchanged.
+    pub fn open(dir: &Path, options: WalOptions) -> Result<(Wal, RecoveryReport), WalError> {
         Wal::open_after(dir, options, Boot(0))
     }
 
-    /// Like [`Wal::open`], but continues the boot count of an earlier log that was lost, because boots must
-    /// never repeat.
-    ///
-    /// # Errors
-    /// As [`Wal::open`].
-    pub fn open_after(dir: &Path, options: WalOptions, earlier: Boot) -> Result<(Wal, Recovery), WalError> {
+    /// Like [`Wal::open`], but continues the boot count of an earlier log that was lost, because boot
+    /// numbers must never repeat.
+    pub fn open_after(
+        dir: &Path,
+        options: WalOptions,
+        earlier: Boot,
+    ) -> Result<(Wal, RecoveryReport), WalError> {
         options.check()?;
-        let make = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        make.map_err(WalError::io("create", dir))?;
-        let found = match recover::recover(dir)? {
-            Some(found) => found,
+        let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        created.map_err(WalError::io("create", dir))?;
+        let recovered = match recovery::recover(dir)? {
+            Some(recovered) => recovered,
             None => create(dir, &options)?,
         };
-        let boot = Boot(slots::boot(&found.index).max(earlier).0 + 1);
-        let recovery =
-            Recovery { disk: found.disk, boot, torn_bytes: found.torn_bytes, segments: found.segments.len() };
-        let last = found.segments.last_key_value().map(|(_, last)| last.clone());
+        let boot = Boot(slots::boot(&recovered.index).max(earlier).0 + 1);
+        let recovery = RecoveryReport {
+            disk: recovered.disk,
+            boot,
+            torn_bytes: recovered.torn_bytes,
+            segments: recovered.segments.len(),
+        };
+        let last = recovered.segments.last_key_value().map(|(_, last)| last.clone());
         let last = last.expect("a log that was found or made has a segment");
-        let core = Arc::new(Core::new(dir, options, found.index, found.segments));
-        let mut writer = Writer::new(core.clone(), last, found.end, found.next_sequence);
+        let core = Arc::new(WalCore::new(dir, options, recovered.index, recovered.segments));
+        let mut writer = WalWriter::new(core.clone(), last, recovered.end, recovered.next_sequence);
         core.lock().queue(slots::set_boot(boot));
         writer.flush()?;
         let thread = std::thread::Builder::new().name("wal-writer".to_owned()).spawn(move || writer.run());
         let thread = thread.map_err(WalError::io("start the writer thread for", dir))?;
-        Ok((Wal { open: Arc::new(Open { core, writer: Mutex::new(Some(thread)) }) }, recovery))
+        Ok((Wal { inner: Arc::new(WalInner { core, writer: Mutex::new(Some(thread)) }) }, recovery))
     }
 
-    /// Submits records, all or none of them, behind everything submitted before; waits while the queue is
-    /// full. Readers see them when this returns; they are durable when the ticket says so. Without records,
-    /// the ticket is that of the last submission.
-    ///
-    /// # Errors
-    /// The submission was not taken.
+    /// Submits records atomically, after all earlier submissions. Waits while the queue is full. Readers see
+    /// the records when this returns, and the ticket reports when they are durable. If `records` is empty,
+    /// returns a ticket for the last submission. Nothing is submitted on error.
     ///
     /// # Cancel safety
-    /// Dropped before it returns, nothing was submitted.
-    pub async fn submit(&self, records: Vec<Record>) -> Result<Ticket, WalError> {
-        self.submit_with(records, Room::Ample).await
+    /// If the future is dropped before it completes, nothing is submitted.
+    pub async fn submit(&self, records: Vec<Record>) -> Result<WriteTicket, WalError> {
+        self.submit_with(records, SpaceAccess::Normal).await
     }
 
-    /// Like [`Wal::submit`], but may use the log's reserve for entries when the disk is full: for entries
+    /// Like [`Wal::submit`], but entries may use the log's reserve when the disk is full. Use it for entries
     /// that are small, limited in number, and must not wait.
     ///
-    /// # Errors
-    /// The submission was not taken.
-    ///
     /// # Cancel safety
-    /// As [`Wal::submit`].
-    pub async fn submit_on_reserve(&self, records: Vec<Record>) -> Result<Ticket, WalError> {
-        self.submit_with(records, Room::Reserve).await
+    /// Same as [`Wal::submit`].
+    pub async fn submit_on_reserve(&self, records: Vec<Record>) -> Result<WriteTicket, WalError> {
+        self.submit_with(records, SpaceAccess::Reserve).await
     }
 
-    async fn submit_with(&self, records: Vec<Record>, room: Room) -> Result<Ticket, WalError> {
-        let core = &self.open.core;
+    async fn submit_with(&self, records: Vec<Record>, access: SpaceAccess) -> Result<WriteTicket, WalError> {
+        let core = &self.inner.core;
         let cost = core.cost(&records)?;
-        let permit = core.room.acquire_many(cost).await.map_err(|_| core.why_ended())?;
-        let ticket = core.enqueue(records, cost, room)?;
-        // The writer gives the room back.
+        let permit = core.queue_permits.acquire_many(cost).await.map_err(|_| core.stop_reason())?;
+        let ticket = core.enqueue(records, cost, access)?;
+        // The writer releases the permits.
         permit.forget();
         Ok(ticket)
     }
 
-    /// Why the log has failed, if it has: nothing more is accepted, and the process is to end.
+    /// Returns the fatal error, if the log has failed. A failed log accepts nothing more, and the process
+    /// must exit.
     pub fn failure(&self) -> Option<WalError> {
-        self.open.core.lock().ended.clone().filter(WalError::is_fatal)
+        self.inner.core.lock().stop_reason.clone().filter(WalError::is_fatal)
     }
 
-    /// Whether there is no room for the log's next segment: [`Wal::submit`] refuses entries until there is.
+    /// Returns whether there is no space for the log's next segment. [`Wal::submit`] rejects entries until
+    /// there is.
     pub fn is_disk_full(&self) -> bool {
-        self.open.core.lock().disk_full
+        self.inner.core.lock().disk_full
     }
 
     /// Like [`Wal::submit`], but fails with [`WalError::QueueFull`] instead of waiting.
-    ///
-    /// # Errors
-    /// The submission was not taken.
-    pub fn try_submit(&self, records: Vec<Record>) -> Result<Ticket, WalError> {
-        let core = &self.open.core;
+    pub fn try_submit(&self, records: Vec<Record>) -> Result<WriteTicket, WalError> {
+        let core = &self.inner.core;
         let cost = core.cost(&records)?;
-        let permit = core.room.try_acquire_many(cost).map_err(|error| match error {
+        let permit = core.queue_permits.try_acquire_many(cost).map_err(|error| match error {
             tokio::sync::TryAcquireError::NoPermits => WalError::QueueFull,
-            tokio::sync::TryAcquireError::Closed => core.why_ended(),
+            tokio::sync::TryAcquireError::Closed => core.stop_reason(),
         })?;
-        let ticket = core.enqueue(records, cost, Room::Ample)?;
+        let ticket = core.enqueue(records, cost, SpaceAccess::Normal)?;
         permit.forget();
         Ok(ticket)
     }
 
-    /// A view of how far the log is durable.
-    pub fn progress(&self) -> Progress {
-        self.open.core.progress()
+    /// Returns a watcher of the log's durable position.
+    pub fn progress(&self) -> WalProgress {
+        self.inner.core.progress()
     }
 
-    /// Entries of `log` in `range`, in order: from the first that exists, without gaps, until `bytes_max` of
-    /// payload is reached (but at least one, if there is any). May block on the disk for entries that left
-    /// the memory.
+    /// Returns consecutive entries of `log` in `range`, from the first that exists, up to `bytes_max` of
+    /// payload. Returns at least one entry if there is any. May block on disk I/O for entries that are not
+    /// cached.
     ///
-    /// # Errors
-    /// The log failed, or an entry on the disk is damaged.
+    /// Fails if the log has failed, or if an entry on disk is damaged.
     pub fn read(
         &self,
         log: LogId,
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<(u64, Bytes)>, WalError> {
-        let state = self.open.core.lock();
-        if let Some(why) = state.ended.as_ref().filter(|why| why.is_fatal()) {
-            return Err(why.clone());
+        let state = self.inner.core.lock();
+        if let Some(error) = state.stop_reason.as_ref().filter(|error| error.is_fatal()) {
+            return Err(error.clone());
         }
         // An open file can be read even if the segment is deleted meanwhile.
         let found: Vec<_> = state
@@ -272,8 +269,8 @@ impl Wal {
             .into_iter()
             .map(|(index, found)| {
                 let segment = match &found {
-                    Found::Disk(place) => state.segments.get(&place.segment).cloned(),
-                    Found::Memory(_) => None,
+                    EntrySource::Disk(location) => state.segments.get(&location.segment).cloned(),
+                    EntrySource::Memory(_) => None,
                 };
                 (index, found, segment)
             })
@@ -282,99 +279,99 @@ impl Wal {
         let mut entries = Vec::with_capacity(found.len());
         for (index, found, segment) in found {
             let payload = match (found, segment) {
-                (Found::Memory(payload), _) => payload,
-                (Found::Disk(place), Some(segment)) => segment.read(place, log, index)?,
-                (Found::Disk(_), None) => unreachable!("a segment that holds an entry is not deleted"),
+                (EntrySource::Memory(payload), _) => payload,
+                (EntrySource::Disk(location), Some(segment)) => segment.read(location, log, index)?,
+                (EntrySource::Disk(_), None) => unreachable!("a segment that holds an entry is not deleted"),
             };
             entries.push((index, payload));
         }
         Ok(entries)
     }
 
-    /// The index of the first entry, if there is one.
+    /// Returns the index of the first entry, if there is one.
     pub fn first_index(&self, log: LogId) -> Option<u64> {
-        self.open.core.lock().index.first(log)
+        self.inner.core.lock().index.first(log)
     }
 
-    /// The index of the last entry; after a purge of all entries, the last that was given up.
+    /// Returns the index of the last entry, or the last purged index if all entries were purged.
     pub fn last_index(&self, log: LogId) -> Option<u64> {
-        self.open.core.lock().index.last(log)
+        self.inner.core.lock().index.last(log)
     }
 
-    /// The last index that was given up by a purge, if any was; for a log that began above 1, the one before
-    /// its first.
+    /// Returns the last purged index, if any. For a log that started above 1, this is the index before its
+    /// first entry.
     pub fn purged_index(&self, log: LogId) -> Option<u64> {
-        self.open.core.lock().index.purged(log)
+        self.inner.core.lock().index.purged(log)
     }
 
-    /// The last entry of a log to drop so that the others take at most this many bytes on the disk; 0 if
-    /// none.
-    pub fn beyond(&self, log: LogId, bytes_max: u64) -> u64 {
-        self.open.core.lock().index.beyond(log, bytes_max)
+    /// Returns the index to purge up to so that the remaining entries take at most `bytes_max` on disk, or 0
+    /// if there is none.
+    pub fn purge_index_to_fit(&self, log: LogId, bytes_max: u64) -> u64 {
+        self.inner.core.lock().index.purge_index_to_fit(log, bytes_max)
     }
 
-    /// The logs whose first entries are in the oldest segment, and the last entry that each has there. When
-    /// these are dropped, the segment can be deleted.
-    pub fn oldest(&self) -> Vec<(LogId, u64)> {
-        let state = self.open.core.lock();
+    /// Returns the logs that start in the oldest segment, each with its last entry there. Purging those
+    /// entries lets the segment be deleted.
+    pub fn logs_in_oldest_segment(&self) -> Vec<(LogId, u64)> {
+        let state = self.inner.core.lock();
         let oldest = state.segments.first_key_value().map(|(number, _)| *number);
-        oldest.map(|oldest| state.index.beginning_in(oldest)).unwrap_or_default()
+        oldest.map(|oldest| state.index.logs_starting_in(oldest)).unwrap_or_default()
     }
 
-    /// Whether this many bytes fit in the log's reserve and leave enough of it for what must be written in
-    /// any case.
+    /// Returns whether `bytes` fit in the log's reserve and leave enough of it for essential records.
     pub fn has_reserve(&self, bytes: u64) -> bool {
-        let core = &self.open.core;
-        core.lock().room >= bytes + core.options.segment_bytes / KEPT_FRACTION
+        let core = &self.inner.core;
+        core.lock().segment_free_bytes >= bytes + core.options.segment_bytes / ESSENTIAL_FRACTION
     }
 
-    /// The logs that exist, in order.
+    /// Returns the IDs of all logs, in order.
     pub fn logs(&self) -> Vec<LogId> {
-        self.open.core.lock().index.logs()
+        self.inner.core.lock().index.logs()
     }
 
-    /// The value of a register.
+    /// Returns the value of a register.
     pub fn register(&self, slot: u64) -> Option<Bytes> {
-        self.open.core.lock().index.register(slot)
+        self.inner.core.lock().index.register(slot)
     }
 
-    /// All registers in `slots`, in order.
+    /// Returns all registers in `slots`, in order.
     pub fn registers(&self, slots: Range<u64>) -> Vec<(u64, Bytes)> {
         let slots = slots.start..slots.end.min(SLOT_RESERVED);
-        self.open.core.lock().index.registers(slots)
+        self.inner.core.lock().index.registers(slots)
     }
 
-    /// Figures for metrics.
     pub fn stats(&self) -> WalStats {
-        let state = self.open.core.lock();
+        let state = self.inner.core.lock();
         let (segments, live_bytes) = (state.segments.len() as u64, state.index.live_bytes());
         WalStats { segments, live_bytes, ..state.stats }
     }
 
-    /// Makes everything durable that was submitted, then ends the log: later submissions are refused. Blocks.
-    ///
-    /// # Errors
-    /// The error that ended the log before it could be closed.
+    /// Makes all submissions durable and closes the log. Later submissions are rejected. Blocks. If the log
+    /// had already failed, returns that error.
     pub fn close(&self) -> Result<(), WalError> {
-        self.open.close();
-        match self.open.core.why_ended() {
+        self.inner.close();
+        match self.inner.core.stop_reason() {
             WalError::Closed => Ok(()),
-            why => Err(why),
+            error => Err(error),
         }
     }
 }
 
-/// Makes a log that has nothing in it.
-fn create(dir: &Path, options: &WalOptions) -> Result<recover::Found, WalError> {
+/// Creates an empty log.
+fn create(dir: &Path, options: &WalOptions) -> Result<recovery::RecoveredLog, WalError> {
     let disk = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()));
     let disk = DiskId(disk.map_err(WalError::io("generate a disk ID for", dir))?);
-    let header =
-        Header { number: slots::FIRST_SEGMENT, disk, file_bytes: options.segment_bytes, first_sequence: 1 };
+    let header = SegmentHeader {
+        number: slots::FIRST_SEGMENT,
+        disk,
+        file_bytes: options.segment_bytes,
+        first_sequence: 1,
+    };
     let file = segment::prepare(dir, options.segment_bytes);
     let file = file.map_err(WalError::failed("preparing", &segment::segment_path(dir, header.number)))?;
     let segment = Segment::activate(dir, file, header)?;
-    Ok(recover::Found {
-        index: Index::default(),
+    Ok(recovery::RecoveredLog {
+        index: WalIndex::default(),
         segments: BTreeMap::from([(header.number, Arc::new(segment))]),
         disk,
         end: FRAMES_START,
@@ -388,26 +385,26 @@ mod tests {
     use super::*;
     use crate::exit::{EXIT_DISK_FAILED, EXIT_DISK_FULL};
 
-    /// A log whose open segment is a device that takes writes and cannot keep them.
-    fn broken(dir: &Path, device: &str) -> Wal {
+    /// Opens a log whose active segment is a device that cannot persist writes.
+    fn open_on_device(dir: &Path, device: &str) -> Wal {
         let options = WalOptions::default();
         let mut found = create(dir, &options).unwrap();
         let device = std::fs::OpenOptions::new().read(true).write(true).open(device).unwrap();
         let good = found.segments.remove(&slots::FIRST_SEGMENT).unwrap();
         let segment = Arc::new(Segment { header: good.header, path: good.path.clone(), file: device });
         found.segments.insert(slots::FIRST_SEGMENT, segment.clone());
-        let core = Arc::new(Core::new(dir, options, found.index, found.segments));
-        let writer = Writer::new(core.clone(), segment, found.end, found.next_sequence);
+        let core = Arc::new(WalCore::new(dir, options, found.index, found.segments));
+        let writer = WalWriter::new(core.clone(), segment, found.end, found.next_sequence);
         let thread = std::thread::spawn(move || writer.run());
-        Wal { open: Arc::new(Open { core, writer: Mutex::new(Some(thread)) }) }
+        Wal { inner: Arc::new(WalInner { core, writer: Mutex::new(Some(thread)) }) }
     }
 
-    async fn ends(wal: &Wal) -> WalError {
+    async fn expect_fatal_error(wal: &Wal) -> WalError {
         let set = |slot| vec![Record::Set { slot, value: Bytes::from_static(b"x") }];
-        let (one, two) = (wal.submit(set(1)).await.unwrap(), wal.submit(set(2)).await);
-        let why = one.durable().await.unwrap_err();
-        if let Ok(two) = two {
-            assert!(two.durable().await.is_err());
+        let (first, second) = (wal.submit(set(1)).await.unwrap(), wal.submit(set(2)).await);
+        let error = first.durable().await.unwrap_err();
+        if let Ok(second) = second {
+            assert!(second.durable().await.is_err());
         }
         assert!(wal.submit(set(3)).await.unwrap_err().is_fatal());
         assert!(wal.try_submit(set(3)).unwrap_err().is_fatal());
@@ -415,24 +412,24 @@ mod tests {
         assert!(wal.progress().changed().await.unwrap_err().is_fatal());
         assert!(wal.close().unwrap_err().is_fatal());
         assert_eq!(wal.progress().durable(), WriteSeq(0));
-        why
+        error
     }
 
     #[tokio::test]
-    async fn failed_fdatasync_ends_the_log_for_all() {
+    async fn failed_fdatasync_is_fatal() {
         let dir = tempfile::tempdir().unwrap();
-        // The null device takes every write and has no fdatasync.
-        let why = ends(&broken(dir.path(), "/dev/null")).await;
-        assert!(matches!(why, WalError::Failed { step: "fdatasync of", .. }), "{why}");
-        assert!(why.is_fatal() && !why.is_retryable());
-        assert_eq!(why.exit_code(), EXIT_DISK_FAILED);
+        // The null device accepts every write, but does not support fdatasync.
+        let error = expect_fatal_error(&open_on_device(dir.path(), "/dev/null")).await;
+        assert!(matches!(error, WalError::Failed { step: "fdatasync of", .. }), "{error}");
+        assert!(error.is_fatal() && !error.is_retryable());
+        assert_eq!(error.exit_code(), EXIT_DISK_FAILED);
     }
 
     #[tokio::test]
-    async fn full_disk_under_an_open_segment_ends_the_log_for_all() {
+    async fn full_disk_in_active_segment_is_fatal() {
         let dir = tempfile::tempdir().unwrap();
-        let why = ends(&broken(dir.path(), "/dev/full")).await;
-        assert!(matches!(why, WalError::DiskFull { fatal: true, .. }), "{why}");
-        assert_eq!(why.exit_code(), EXIT_DISK_FULL);
+        let error = expect_fatal_error(&open_on_device(dir.path(), "/dev/full")).await;
+        assert!(matches!(error, WalError::DiskFull { fatal: true, .. }), "{error}");
+        assert_eq!(error.exit_code(), EXIT_DISK_FULL);
     }
 }

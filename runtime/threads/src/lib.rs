@@ -1,20 +1,21 @@
-//! The threads that answer calls: a single one while that is enough, and a pool when it is not.
+//! The threads that run calls: a single thread while that is enough, and a pool when it is not.
 //!
-//! A call passes a dozen tasks, and to wake another thread costs more than most of them do. So the tasks of calls
-//! share one thread, until it is full or some of them hold it for long. Then they move to the pool, and come back
-//! when it is calm. This crate knows nothing of what the tasks do.
+//! A call passes through a dozen tasks, and waking another thread costs more than running most of them. So
+//! call tasks share one thread until it is saturated or blocked by long polls. They then move to the pool,
+//! and return when the load drops. This crate knows nothing about what the tasks do.
 //!
-//! In reading order: [`CallRuntime`] starts the threads; `meter` measures them, and `need` decides by that;
-//! [`follow`] moves a task, and [`Socket`] its connection; [`stages`] orders the tasks of the pool.
+//! In reading order: [`CallRuntime`] starts the threads, `meter` measures them, and `policy` decides which to
+//! use. [`migration`] migrates a task, and [`MigratingSocket`] migrates its connection. [`stages`] orders the
+//! tasks in the pool.
 
-mod follow;
 mod meter;
-mod need;
+mod migration;
+mod policy;
 mod runtime;
-mod side;
 mod socket;
 pub mod stages;
+mod thread_kind;
 
-pub use follow::follow;
+pub use migration::run_on_call_threads;
 pub use runtime::{CallRuntime, CallThreads};
-pub use socket::Socket;
+pub use socket::MigratingSocket;

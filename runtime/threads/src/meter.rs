@@ -1,4 +1,4 @@
-//! How the threads of calls spend their time.
+//! Measures how the call threads spend their time.
 
 use std::cell::OnceCell;
 use std::fs::File;
@@ -6,110 +6,113 @@ use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::need::Spent;
-use crate::side::Side;
+use crate::policy::ThreadUsage;
+use crate::thread_kind::ThreadKind;
 
-/// A poll is long from here on: it takes as much as twenty small calls do.
+/// The threshold for a long poll, about the time of twenty small calls.
 const LONG_POLL: Duration = Duration::from_micros(500);
-/// Three numbers for the thread that opens it. The second is how long it has waited for a processor, in nanoseconds.
-const SCHEDULER_FIGURES: &str = "/proc/thread-self/schedstat";
+/// Three scheduler statistics for the thread that opens the file. The second is its time spent waiting for a
+/// CPU, in nanoseconds.
+const SCHEDSTAT_PATH: &str = "/proc/thread-self/schedstat";
 
 thread_local! {
-    static METER: OnceCell<Arc<Mutex<Meter>>> = const { OnceCell::new() };
+    static METER: OnceCell<Arc<Mutex<ThreadMeter>>> = const { OnceCell::new() };
 }
 
 /// The meters of all threads of one runtime.
 #[derive(Debug, Default)]
-pub(crate) struct Meters(Mutex<Vec<Arc<Mutex<Meter>>>>);
+pub(crate) struct ThreadMeters(Mutex<Vec<Arc<Mutex<ThreadMeter>>>>);
 
 #[derive(Debug)]
-struct Meter {
-    side: Side,
+struct ThreadMeter {
+    kind: ThreadKind,
     awake_since: Option<Instant>,
-    /// Since it was last read.
-    spent: Spent,
-    /// None where the kernel keeps no figures: then the thread never counts as delayed.
-    scheduler: Option<File>,
-    delayed_in_all: Duration,
+    /// The usage since the last reading.
+    usage: ThreadUsage,
+    /// `None` if the kernel keeps no scheduler statistics, in which case the thread never counts as delayed.
+    schedstat: Option<File>,
+    delayed_total: Duration,
 }
 
-impl Meters {
-    /// Notes that this thread has tasks to run.
-    pub(crate) fn wake(&self) {
+impl ThreadMeters {
+    /// Records that this thread has tasks to run.
+    pub(crate) fn on_unpark(&self) {
         METER.with(|meter| {
-            lock(meter.get_or_init(|| self.add(Side::here()))).awake_since = Some(Instant::now());
+            lock(meter.get_or_init(|| self.add(ThreadKind::current()))).awake_since = Some(Instant::now());
         });
     }
 
-    fn add(&self, side: Side) -> Arc<Mutex<Meter>> {
-        let scheduler = File::open(SCHEDULER_FIGURES).ok();
-        let delayed_in_all = scheduler.as_ref().and_then(delayed).unwrap_or_default();
-        let meter = Meter { side, awake_since: None, spent: Spent::default(), scheduler, delayed_in_all };
+    fn add(&self, kind: ThreadKind) -> Arc<Mutex<ThreadMeter>> {
+        let schedstat = File::open(SCHEDSTAT_PATH).ok();
+        let delayed_total = schedstat.as_ref().and_then(read_cpu_wait).unwrap_or_default();
+        let meter =
+            ThreadMeter { kind, awake_since: None, usage: ThreadUsage::default(), schedstat, delayed_total };
         let meter = Arc::new(Mutex::new(meter));
         lock(&self.0).push(Arc::clone(&meter));
         meter
     }
 
-    /// What was spent since the last reading. The single thread always counts: calls must not return to it while it is
-    /// stuck. The pool counts while it is in use: else it has other work alone.
-    pub(crate) fn read(&self, in_use: Side) -> Spent {
-        let mut sum = Spent::default();
+    /// Returns the usage since the last reading. The single thread always counts, because calls must not
+    /// return to it while it is stuck. The pool counts only while it is active, since otherwise it runs no
+    /// calls.
+    pub(crate) fn read(&self, active: ThreadKind) -> ThreadUsage {
+        let mut sum = ThreadUsage::default();
         for meter in lock(&self.0).iter() {
             let mut meter = lock(meter);
-            let spent = meter.read();
-            if meter.side == Side::Single || in_use == Side::Pool {
-                sum.awake += spent.awake;
-                sum.in_long_polls += spent.in_long_polls;
-                sum.delayed += spent.delayed;
+            let usage = meter.read();
+            if meter.kind == ThreadKind::Single || active == ThreadKind::Pool {
+                sum.awake += usage.awake;
+                sum.in_long_polls += usage.in_long_polls;
+                sum.delayed += usage.delayed;
             }
         }
         sum
     }
 }
 
-impl Meter {
-    fn read(&mut self) -> Spent {
-        let mut spent = std::mem::take(&mut self.spent);
+impl ThreadMeter {
+    fn read(&mut self) -> ThreadUsage {
+        let mut usage = std::mem::take(&mut self.usage);
         if let Some(since) = &mut self.awake_since {
             let now = Instant::now();
-            spent.awake += now - std::mem::replace(since, now);
+            usage.awake += now - std::mem::replace(since, now);
         }
-        if !spent.awake.is_zero()
-            && let Some(in_all) = self.scheduler.as_ref().and_then(delayed)
+        if !usage.awake.is_zero()
+            && let Some(total) = self.schedstat.as_ref().and_then(read_cpu_wait)
         {
-            spent.delayed = in_all.saturating_sub(std::mem::replace(&mut self.delayed_in_all, in_all));
+            usage.delayed = total.saturating_sub(std::mem::replace(&mut self.delayed_total, total));
         }
-        spent
+        usage
     }
 }
 
-/// Notes that this thread has nothing to do.
-pub(crate) fn rest() {
-    with_own(|meter| {
+/// Records that this thread is idle.
+pub(crate) fn on_park() {
+    with_current_meter(|meter| {
         if let Some(since) = meter.awake_since.take() {
-            meter.spent.awake += since.elapsed();
+            meter.usage.awake += since.elapsed();
         }
     });
 }
 
-/// Makes one poll, and notes it if it takes long.
-pub(crate) fn time<T>(poll: impl FnOnce() -> T) -> T {
-    let begun = Instant::now();
+/// Runs one poll, and records its duration if it is long.
+pub(crate) fn time_poll<T>(poll: impl FnOnce() -> T) -> T {
+    let started = Instant::now();
     let polled = poll();
-    let took = begun.elapsed();
-    if took >= LONG_POLL {
-        with_own(|meter| meter.spent.in_long_polls += took);
+    let elapsed = started.elapsed();
+    if elapsed >= LONG_POLL {
+        with_current_meter(|meter| meter.usage.in_long_polls += elapsed);
     }
     polled
 }
 
-fn with_own(change: impl FnOnce(&mut Meter)) {
+fn with_current_meter(change: impl FnOnce(&mut ThreadMeter)) {
     METER.with(|meter| meter.get().map(|meter| change(&mut lock(meter))));
 }
 
-fn delayed(scheduler: &File) -> Option<Duration> {
+fn read_cpu_wait(schedstat: &File) -> Option<Duration> {
     let mut line = [0; 64];
-    let read = scheduler.read_at(&mut line, 0).ok()?;
+    let read = schedstat.read_at(&mut line, 0).ok()?;
     let nanoseconds = str::from_utf8(&line[..read]).ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(Duration::from_nanos(nanoseconds))
 }

@@ -1,4 +1,4 @@
-//! Starts the single thread and the pool, and says which of them is in use.
+//! Starts the single thread and the pool, and tracks which of them is active.
 
 use std::cell::RefCell;
 use std::io;
@@ -10,204 +10,206 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::meter::{self, Meters};
-use crate::need::Need;
-use crate::side::Side;
+use crate::meter::{self, ThreadMeters};
+use crate::policy::PoolPolicy;
 use crate::stages;
+use crate::thread_kind::ThreadKind;
 
-/// How often the need for the pool is looked at. A burst waits one or two looks for it.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The interval at which thread usage is sampled. A burst waits one or two intervals for the pool.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 thread_local! {
-    /// The threads that this one belongs to.
-    static HERE: RefCell<Weak<Both>> = const { RefCell::new(Weak::new()) };
+    /// The runtimes that this thread belongs to.
+    static CURRENT: RefCell<Weak<RuntimePair>> = const { RefCell::new(Weak::new()) };
 }
 
-/// The single thread and the pool.
+/// The single-threaded runtime and the pool.
 #[derive(Debug)]
-pub(crate) struct Both {
+pub(crate) struct RuntimePair {
     single: Handle,
     /// Set before any task runs.
     pool: OnceLock<Handle>,
-    pool_is_in_use: AtomicBool,
-    meters: Meters,
+    pool_is_active: AtomicBool,
+    meters: ThreadMeters,
 }
 
-impl Both {
-    /// Those that this thread belongs to.
-    pub(crate) fn here() -> Option<Arc<Both>> {
-        HERE.with_borrow(Weak::upgrade)
+impl RuntimePair {
+    /// Returns the runtimes that this thread belongs to.
+    pub(crate) fn current() -> Option<Arc<RuntimePair>> {
+        CURRENT.with_borrow(Weak::upgrade)
     }
 
-    pub(crate) fn in_use(&self) -> Side {
-        if self.pool_is_in_use.load(Ordering::Relaxed) { Side::Pool } else { Side::Single }
+    pub(crate) fn active(&self) -> ThreadKind {
+        if self.pool_is_active.load(Ordering::Relaxed) { ThreadKind::Pool } else { ThreadKind::Single }
     }
 
-    pub(crate) fn handle(&self, side: Side) -> &Handle {
-        match side {
-            Side::Single => &self.single,
-            Side::Pool => self.pool.wait(),
+    pub(crate) fn handle(&self, kind: ThreadKind) -> &Handle {
+        match kind {
+            ThreadKind::Single => &self.single,
+            ThreadKind::Pool => self.pool.wait(),
         }
     }
 
-    async fn follow_need(self: Arc<Self>, pool_threads: usize) {
-        let (mut need, mut looked) = (Need::new(pool_threads), Instant::now());
+    async fn run_policy(self: Arc<Self>, pool_threads: usize) {
+        let (mut policy, mut sampled_at) = (PoolPolicy::new(pool_threads), Instant::now());
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
-            let (side, now) = (need.side(), Instant::now());
-            let (spent, within) = (self.meters.read(side), now - std::mem::replace(&mut looked, now));
-            need.look(spent, within);
-            if need.side() != side {
-                tracing::debug!(to = ?need.side(), ?spent, ?within, "moving calls to another thread pool");
-                self.pool_is_in_use.store(need.side() == Side::Pool, Ordering::Relaxed);
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            let (kind, now) = (policy.active(), Instant::now());
+            let (usage, interval) = (self.meters.read(kind), now - std::mem::replace(&mut sampled_at, now));
+            policy.record_sample(usage, interval);
+            if policy.active() != kind {
+                tracing::debug!(to = ?policy.active(), spent = ?usage, within = ?interval, "moving calls to another thread pool");
+                self.pool_is_active.store(policy.active() == ThreadKind::Pool, Ordering::Relaxed);
             }
         }
     }
 }
 
-/// Owns the threads, and waits for their end when it is dropped. What is spawned on it runs in the pool, unless it [follows](crate::follow) the calls.
+/// The owner of the call threads. Dropping it waits for them to exit. Spawned tasks run in the pool, unless
+/// they [migrate](crate::follow) with the calls.
 #[derive(Debug)]
 pub struct CallRuntime {
-    // Dropped in this order: both sides are told to end before the single thread is waited for.
-    end: DropGuard,
+    // Drop order matters: both runtimes are signalled to stop before the single thread is waited for.
+    shutdown: DropGuard,
     pool: Runtime,
-    ended: Ended,
-    both: Arc<Both>,
+    exit_waiter: ExitWaiter,
+    runtimes: Arc<RuntimePair>,
 }
 
-/// Waits for the end of the single thread when it is dropped.
+/// A guard that waits for the single thread to exit when dropped.
 #[derive(Debug)]
-struct Ended {
-    /// Nothing is sent: the thread drops the sender.
+struct ExitWaiter {
+    /// Never receives a value. The thread drops the sender when it exits.
     running: mpsc::Receiver<()>,
     wait_max: Duration,
 }
 
-impl Drop for Ended {
+impl Drop for ExitWaiter {
     fn drop(&mut self) {
         let _ = self.running.recv_timeout(self.wait_max);
     }
 }
 
 impl CallRuntime {
-    /// With a pool of one thread, calls never leave the single one.
-    ///
-    /// # Errors
-    /// The system has no threads or file descriptors left.
+    /// Starts the threads. With a pool of one thread, calls never leave the single thread. Fails if the
+    /// system is out of threads or file descriptors.
     pub fn start(pool_threads: usize) -> io::Result<CallRuntime> {
         let mut single = Builder::new_current_thread();
         let single = metered(&mut single).build()?;
-        let both = Arc::new(Both {
+        let runtimes = Arc::new(RuntimePair {
             single: single.handle().clone(),
             pool: OnceLock::new(),
-            pool_is_in_use: AtomicBool::new(false),
-            meters: Meters::default(),
+            pool_is_active: AtomicBool::new(false),
+            meters: ThreadMeters::default(),
         });
-        let (mut pool, of_pool, of_single) =
-            (Builder::new_multi_thread(), Arc::downgrade(&both), Arc::downgrade(&both));
-        pool.worker_threads(pool_threads).on_thread_start(move || HERE.set(of_pool.clone()));
+        let (mut pool, pool_ref, single_ref) =
+            (Builder::new_multi_thread(), Arc::downgrade(&runtimes), Arc::downgrade(&runtimes));
+        pool.worker_threads(pool_threads).on_thread_start(move || CURRENT.set(pool_ref.clone()));
         let pool = metered(&mut pool).build()?;
-        both.pool.get_or_init(|| pool.handle().clone());
+        runtimes.pool.get_or_init(|| pool.handle().clone());
 
-        let (end, (is_running, running)) = (CancellationToken::new(), mpsc::sync_channel(0));
-        let told_to_end = end.clone().cancelled_owned();
+        let (shutdown, (is_running, running)) = (CancellationToken::new(), mpsc::sync_channel(0));
+        let cancelled = shutdown.clone().cancelled_owned();
         thread::Builder::new().name("calls".to_owned()).spawn(move || {
-            HERE.set(of_single);
-            Side::Single.enter();
-            wake();
-            single.block_on(told_to_end);
+            CURRENT.set(single_ref);
+            ThreadKind::Single.set_current();
+            on_unpark();
+            single.block_on(cancelled);
             drop((single, is_running));
         })?;
         if pool_threads > 1 {
-            // It ends with the pool.
-            drop(pool.spawn(Arc::clone(&both).follow_need(pool_threads)));
+            // The task stops when the pool does.
+            drop(pool.spawn(Arc::clone(&runtimes).run_policy(pool_threads)));
         }
         Ok(CallRuntime {
-            end: end.drop_guard(),
+            shutdown: shutdown.drop_guard(),
             pool,
-            ended: Ended { running, wait_max: Duration::MAX },
-            both,
+            exit_waiter: ExitWaiter { running, wait_max: Duration::MAX },
+            runtimes,
         })
     }
 
-    /// The pool.
+    /// Returns a handle to the pool.
     pub fn handle(&self) -> &Handle {
         self.pool.handle()
     }
 
-    /// Runs a future on this thread, as [`Runtime::block_on`] of the pool does.
+    /// Runs a future on this thread, like [`Runtime::block_on`] on the pool.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
-        HERE.set(Arc::downgrade(&self.both));
+        CURRENT.set(Arc::downgrade(&self.runtimes));
         self.pool.block_on(future)
     }
 
-    /// Ends all tasks, and waits for the threads at most so long.
+    /// Cancels all tasks, and waits at most `wait` for the threads to exit.
     pub fn shutdown_timeout(mut self, wait: Duration) {
-        let begun = Instant::now();
-        drop(self.end);
+        let started = Instant::now();
+        drop(self.shutdown);
         self.pool.shutdown_timeout(wait);
-        self.ended.wait_max = wait.saturating_sub(begun.elapsed());
+        self.exit_waiter.wait_max = wait.saturating_sub(started.elapsed());
     }
 }
 
 fn metered(builder: &mut Builder) -> &mut Builder {
-    let rest = || {
-        meter::rest();
-        stages::rest();
+    let on_park = || {
+        meter::on_park();
+        stages::on_park();
     };
-    builder.enable_all().on_thread_unpark(wake).on_thread_park(rest)
+    builder.enable_all().on_thread_unpark(on_unpark).on_thread_park(on_park)
 }
 
-fn wake() {
-    if let Some(both) = Both::here() {
-        both.meters.wake();
+fn on_unpark() {
+    if let Some(runtimes) = RuntimePair::current() {
+        runtimes.meters.on_unpark();
     }
 }
 
-/// Says where calls run, also to other threads. A clone is the same.
+/// A handle to the threads that run calls, usable from any thread. Clones refer to the same threads.
 #[derive(Clone, Debug)]
-pub struct CallThreads(Kind);
+pub struct CallThreads(CallThreadsInner);
 
 #[derive(Clone, Debug)]
-enum Kind {
-    ByNeed(Arc<Both>),
+enum CallThreadsInner {
+    Adaptive(Arc<RuntimePair>),
     Fixed(Handle),
 }
 
 impl CallThreads {
-    /// Those of the [`CallRuntime`] that runs this code. Within any other runtime, calls stay on that one.
+    /// Returns the threads of the current [`CallRuntime`]. In any other runtime, calls stay on that runtime.
     ///
     /// # Panics
-    /// Outside of a runtime.
+    /// Panics outside a runtime.
     pub fn current() -> CallThreads {
-        CallThreads(Both::here().map_or_else(|| Kind::Fixed(Handle::current()), Kind::ByNeed))
+        CallThreads(
+            RuntimePair::current()
+                .map_or_else(|| CallThreadsInner::Fixed(Handle::current()), CallThreadsInner::Adaptive),
+        )
     }
 
-    /// The threads that calls run on at the moment.
-    pub fn in_use(&self) -> &Handle {
+    /// Returns the runtime that currently runs calls.
+    pub fn active(&self) -> &Handle {
         match &self.0 {
-            Kind::ByNeed(both) => both.handle(both.in_use()),
-            Kind::Fixed(handle) => handle,
+            CallThreadsInner::Adaptive(runtimes) => runtimes.handle(runtimes.active()),
+            CallThreadsInner::Fixed(handle) => handle,
         }
     }
 
-    /// How many they are.
-    pub fn count_in_use(&self) -> usize {
-        self.in_use().metrics().num_workers()
+    /// Returns the number of threads that currently run calls.
+    pub fn active_count(&self) -> usize {
+        self.active().metrics().num_workers()
     }
 
-    /// Whether this code runs on one of them, in use or not.
-    pub fn are_current(&self) -> bool {
+    /// Returns whether the current thread is a call thread, active or not.
+    pub fn is_current(&self) -> bool {
         let current = Handle::current().id();
         match &self.0 {
-            Kind::ByNeed(both) => both.handle(Side::here()).id() == current,
-            Kind::Fixed(handle) => handle.id() == current,
+            CallThreadsInner::Adaptive(runtimes) => runtimes.handle(ThreadKind::current()).id() == current,
+            CallThreadsInner::Fixed(handle) => handle.id() == current,
         }
     }
 }
 
 impl From<Handle> for CallThreads {
     fn from(handle: Handle) -> CallThreads {
-        CallThreads(Kind::Fixed(handle))
+        CallThreads(CallThreadsInner::Fixed(handle))
     }
 }

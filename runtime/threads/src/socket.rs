@@ -1,4 +1,4 @@
-//! A connection that moves with its task.
+//! A TCP connection that migrates with its task.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -7,59 +7,59 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::side::Side;
+use crate::thread_kind::ThreadKind;
 
-/// A TCP connection whose bytes wake the threads that have used it last, and no others. One task must do both its
-/// reading and its writing: a move forgets who waits.
+/// A TCP connection that wakes only the runtime that used it last. One task must do both the reading and the
+/// writing, because migrating drops the registered wakers.
 #[derive(Debug)]
-pub struct Socket {
-    /// None if a move has failed.
+pub struct MigratingSocket {
+    /// `None` if a migration failed.
     stream: Option<TcpStream>,
-    side: Side,
+    registered_on: ThreadKind,
 }
 
-impl Socket {
-    /// Takes a connection that these threads have accepted.
-    pub fn new(stream: TcpStream) -> Socket {
-        Socket { stream: Some(stream), side: Side::here() }
+impl MigratingSocket {
+    /// Wraps a connection that the current runtime accepted.
+    pub fn new(stream: TcpStream) -> MigratingSocket {
+        MigratingSocket { stream: Some(stream), registered_on: ThreadKind::current() }
     }
 
-    fn here(&mut self) -> io::Result<Pin<&mut TcpStream>> {
-        if self.side != Side::here()
+    fn local_stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {
+        if self.registered_on != ThreadKind::current()
             && let Some(stream) = self.stream.take()
         {
             self.stream = Some(TcpStream::from_std(stream.into_std()?)?);
-            self.side = Side::here();
+            self.registered_on = ThreadKind::current();
         }
         self.stream.as_mut().map(Pin::new).ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for MigratingSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.here()?.poll_read(context, buffer)
+        self.local_stream()?.poll_read(context, buffer)
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for MigratingSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.here()?.poll_write(context, bytes)
+        self.local_stream()?.poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.here()?.poll_write_vectored(context, pieces)
+        self.local_stream()?.poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -67,10 +67,10 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.here()?.poll_flush(context)
+        self.local_stream()?.poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.here()?.poll_shutdown(context)
+        self.local_stream()?.poll_shutdown(context)
     }
 }

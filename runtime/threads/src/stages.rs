@@ -1,37 +1,38 @@
-//! On a busy thread of the pool calls go in stages: many are read, then many run, then many are answered.
+//! Batches calls by stage on a busy pool thread: many calls are read, then run, then answered.
 //!
-//! There tokio runs a task that was just woken before all others. So each call would pass all its code alone,
-//! which is more than the processor's caches hold, and each reply would wake its caller alone.
+//! In the pool, tokio runs a task that was just woken before all others. Without batching, each call would
+//! run through all of its code alone, which overflows the CPU caches, and each reply would wake its caller
+//! separately.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
 
-use crate::side::Side;
+use crate::thread_kind::ThreadKind;
 
-/// So many steps of a thread that has rested go straight on: those of one call. To queue a call that is alone would
-/// only wake another thread.
-const STRAIGHT_STEPS_MAX: u8 = 2;
+/// The number of yields that a thread skips after being idle, which is enough for one call. Queueing a lone
+/// call would only wake another thread.
+const SKIPPED_YIELDS_MAX: u8 = 2;
 
 thread_local! {
-    /// How many of them this thread has left.
-    static STRAIGHT_STEPS: Cell<u8> = const { Cell::new(0) };
+    /// The number of yields that this thread may still skip.
+    static SKIPS_LEFT: Cell<u8> = const { Cell::new(0) };
 }
 
-/// Notes that this thread has nothing to do.
-pub(crate) fn rest() {
-    STRAIGHT_STEPS.set(STRAIGHT_STEPS_MAX);
+/// Records that this thread is idle.
+pub(crate) fn on_park() {
+    SKIPS_LEFT.set(SKIPPED_YIELDS_MAX);
 }
 
-/// Goes behind the tasks that are ready to run, if this thread is busy. Unlike tokio's `yield_now` it does not wait
-/// for a look at the sockets.
-pub async fn step() {
-    // The single thread takes its tasks in order as it is.
-    if Side::here() == Side::Single {
+/// Yields to the other ready tasks if this thread is busy. Unlike tokio's `yield_now`, it does not wait for
+/// the I/O driver to be polled.
+pub async fn yield_if_busy() {
+    // The single thread already runs its tasks in order.
+    if ThreadKind::current() == ThreadKind::Single {
         return;
     }
-    if let Some(left) = STRAIGHT_STEPS.get().checked_sub(1) {
-        return STRAIGHT_STEPS.set(left);
+    if let Some(left) = SKIPS_LEFT.get().checked_sub(1) {
+        return SKIPS_LEFT.set(left);
     }
     let mut has_queued = false;
     poll_fn(|context| {
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
     use crate::CallRuntime;
 
-    fn on_thread_of_calls<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> T {
+    fn run_in_pool<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> T {
         let runtime = CallRuntime::start(1).unwrap();
         runtime
             .block_on(runtime.handle().spawn(async { timeout(Duration::from_secs(30), task).await }))
@@ -66,39 +67,39 @@ mod tests {
     }
 
     #[test]
-    fn one_call_goes_straight_on_after_the_thread_has_rested() {
-        let is_straight = on_thread_of_calls(async {
-            STRAIGHT_STEPS.set(0);
-            while STRAIGHT_STEPS.get() == 0 {
+    fn idle_thread_skips_yields() {
+        let skipped = run_in_pool(async {
+            SKIPS_LEFT.set(0);
+            while SKIPS_LEFT.get() == 0 {
                 sleep(Duration::from_millis(1)).await;
             }
-            [(); 3].map(|()| step().now_or_never().is_some())
+            [(); 3].map(|()| yield_if_busy().now_or_never().is_some())
         });
-        assert_eq!(is_straight, [true, true, false]);
+        assert_eq!(skipped, [true, true, false]);
     }
 
     #[test]
-    fn a_busy_thread_runs_all_calls_before_it_answers_one() {
-        let seen = on_thread_of_calls(async {
-            STRAIGHT_STEPS.set(0);
-            let (seen, mut calls) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
+    fn busy_thread_batches_by_stage() {
+        let events = run_in_pool(async {
+            SKIPS_LEFT.set(0);
+            let (events, mut calls) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
             for _ in 0..3 {
-                let (seen, ran) = (Arc::clone(&seen), Arc::clone(&seen));
+                let (events, ran) = (Arc::clone(&events), Arc::clone(&events));
                 calls.spawn(async move {
                     let ((reply, replied), mut shard) = (oneshot::channel(), JoinSet::new());
                     shard.spawn(async move {
-                        step().await;
+                        yield_if_busy().await;
                         ran.lock().unwrap().push("run");
                         reply.send(()).unwrap();
                     });
                     replied.await.unwrap();
-                    step().await;
-                    seen.lock().unwrap().push("answer");
+                    yield_if_busy().await;
+                    events.lock().unwrap().push("answer");
                 });
             }
             calls.join_all().await;
-            seen
+            events
         });
-        assert_eq!(*seen.lock().unwrap(), ["run", "run", "run", "answer", "answer", "answer"]);
+        assert_eq!(*events.lock().unwrap(), ["run", "run", "run", "answer", "answer", "answer"]);
     }
 }

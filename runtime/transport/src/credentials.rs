@@ -1,12 +1,11 @@
-//! What a node presents of itself, and which peers it accepts: one certificate, and one authority, or two
-//! while the authority is being replaced.
+//! The certificate that a node presents and the CAs that it trusts: one CA, or two during a rotation.
 
 use rustls::pki_types::CertificateDer;
 
-use crate::ca::{IdentityError, cluster_of_ca, parse_certificate};
+use crate::ca::{IdentityError, ca_cluster_id, parse_certificate};
 use crate::identity::NodeIdentity;
 
-/// An identity, and the authorities whose certificates are accepted.
+/// A node's identity and the CAs that it trusts.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     identity: NodeIdentity,
@@ -14,21 +13,18 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Credentials of a node that trusts only the authority that signed it.
-    pub fn of(identity: NodeIdentity) -> Credentials {
+    /// Creates credentials that trust only the CA that signed the identity.
+    pub fn new(identity: NodeIdentity) -> Credentials {
         let trusted = vec![identity.ca().clone()];
         Credentials { identity, trusted }
     }
 
-    /// The same, but another authority of the cluster (PEM) is trusted as well.
-    ///
-    /// # Errors
-    /// When the text is no certificate of an authority, or one of another cluster.
-    pub fn and_trusting(mut self, ca_pem: &str) -> Result<Credentials, IdentityError> {
+    /// Adds another trusted CA. Fails if `ca_pem` is not a CA certificate of the same cluster.
+    pub fn with_trusted_ca(mut self, ca_pem: &str) -> Result<Credentials, IdentityError> {
         let ca = parse_certificate("CA certificate", ca_pem)?;
-        if cluster_of_ca(&ca)? != self.identity.cluster() {
+        if ca_cluster_id(&ca)? != self.identity.cluster() {
             let reason = "it belongs to another cluster's CA".to_owned();
-            return Err(IdentityError::Mismatch { what: "CA", reason });
+            return Err(IdentityError::Mismatch { role: "CA", reason });
         }
         if !self.trusted.contains(&ca) {
             self.trusted.push(ca);
@@ -36,12 +32,11 @@ impl Credentials {
         Ok(self)
     }
 
-    /// Who the node is.
     pub fn identity(&self) -> &NodeIdentity {
         &self.identity
     }
 
-    /// The authorities' certificates: what TLS trusts.
+    /// Returns the certificates of the trusted CAs.
     pub(crate) fn trusted(&self) -> &[CertificateDer<'static>] {
         &self.trusted
     }

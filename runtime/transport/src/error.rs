@@ -1,30 +1,29 @@
-//! What can go wrong between two nodes, and whether the far end may have acted on it.
+//! Transport errors, and whether the peer may have acted on the failed message.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use shardloom_sharding::ids::NodeId;
 
-use crate::class::Class;
+use crate::class::TrafficClass;
 
-/// Whether the far end may have seen a failed request.
+/// Whether the peer may have received a failed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivery {
-    /// Its handler never saw the request: it may safely be sent elsewhere.
+    /// The peer's handler never saw the request, so it is safe to send elsewhere.
     NotSent,
-    /// Its handler may have run, in part or in whole.
+    /// The peer's handler may have run, partly or completely.
     Unknown,
 }
 
-/// Why a request to a peer failed; variants name the step that did.
+/// An error from a request to a peer. The variants identify the step that failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TransportError {
     /// The UDP port could not be opened.
     #[error("cannot open UDP port {address}: {reason}")]
     Bind {
-        /// The port.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error message.
         reason: String,
     },
     /// The identity cannot be used for TLS.
@@ -35,45 +34,33 @@ pub enum TransportError {
     NoIdentity,
     /// The body is larger than its class allows.
     #[error("{class} message of {bytes} bytes is too large: the limit is {bytes_max}")]
-    TooLarge {
-        /// The class.
-        class: Class,
-        /// The size of the body.
-        bytes: usize,
-        /// The bound.
-        bytes_max: usize,
-    },
-    /// The limit of requests under way is reached, here or at the peer.
+    TooLarge { class: TrafficClass, bytes: usize, bytes_max: usize },
+    /// The limit on in-flight requests has been reached, locally or at the peer.
     #[error(
         "too many {class} messages are in flight {}",
         if *.at_peer { "at the peer" } else { "to the peer" }
     )]
     Overloaded {
-        /// The class.
-        class: Class,
-        /// Whether it was the peer that refused.
+        class: TrafficClass,
+        /// Whether the peer rejected the request.
         at_peer: bool,
     },
     /// The peer did not answer the dial, or another node answered.
     #[error("cannot connect to node {node} at {address}: {reason}")]
     Connect {
-        /// The peer, as the caller named it ("any" for a joining node, which cannot know).
-        node: Peer,
-        /// Where.
+        /// The peer that the caller asked for. A joining node cannot know which node to expect.
+        node: PeerTarget,
         address: SocketAddr,
-        /// What happened.
         reason: String,
     },
-    /// The last dial failed, and it is too soon to try again.
+    /// The last dial failed, and the backoff has not elapsed.
     #[error("waiting {wait:?} before reconnecting to node {node} at {address}; last error: {reason}")]
     BackingOff {
-        /// The peer.
         node: NodeId,
-        /// Where.
         address: SocketAddr,
-        /// How long the pause still lasts.
+        /// The remaining backoff.
         wait: Duration,
-        /// What happened at the last try.
+        /// The error from the last attempt.
         reason: String,
     },
     /// The deadline passed.
@@ -82,7 +69,7 @@ pub enum TransportError {
         Delivery::Unknown => "before a reply arrived",
     })]
     Deadline {
-        /// Whether the message was on its way.
+        /// Whether the message may have been sent.
         delivery: Delivery,
     },
     /// The connection broke.
@@ -91,39 +78,38 @@ pub enum TransportError {
         Delivery::Unknown => "before a reply arrived",
     })]
     Lost {
-        /// Whether the message was on its way.
+        /// Whether the message may have been sent.
         delivery: Delivery,
-        /// What happened.
         reason: String,
     },
     /// The peer's handler failed.
     #[error("the peer failed to handle the message")]
     Failed,
-    /// This peer net was closed.
+    /// The transport was closed.
     #[error("the peer transport is closed")]
     Closed,
 }
 
-/// A peer that may not be known by name.
+/// The node that a connection is meant to reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Peer {
-    /// That node.
+pub enum PeerTarget {
+    /// A specific node.
     Node(NodeId),
-    /// Whichever node of the cluster answers.
+    /// Any node of the cluster.
     Any,
 }
 
-impl std::fmt::Display for Peer {
+impl std::fmt::Display for PeerTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Peer::Node(node) => node.fmt(f),
-            Peer::Any => f.write_str("(any)"),
+            PeerTarget::Node(node) => node.fmt(f),
+            PeerTarget::Any => f.write_str("(any)"),
         }
     }
 }
 
 impl TransportError {
-    /// Whether the far end may have acted on the message.
+    /// Returns whether the peer may have acted on the message.
     pub fn delivery(&self) -> Delivery {
         match self {
             TransportError::Deadline { delivery } | TransportError::Lost { delivery, .. } => *delivery,
@@ -138,7 +124,7 @@ impl TransportError {
         }
     }
 
-    /// Whether the same message may succeed later.
+    /// Returns whether the same message may succeed later.
     pub fn is_retryable(&self) -> bool {
         !matches!(
             self,

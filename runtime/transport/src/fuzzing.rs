@@ -2,22 +2,22 @@
 
 use bytes::Bytes;
 
-use crate::frame::{Decoder, STREAM_HEAD_BYTES, decode_stream_head};
+use crate::frame::{FrameDecoder, STREAM_HEADER_BYTES, decode_stream_header};
 
-/// Decodes a stream that arrives in pieces of `piece_bytes`. Returns the id and body of each frame before
-/// the first error.
-pub fn decode_stream(stream: &[u8], piece_bytes: usize, body_bytes_max: usize) -> Vec<(u64, Bytes)> {
+/// Decodes a stream that arrives in chunks of `chunk_bytes`. Returns the ID and body of each frame before the
+/// first error.
+pub fn decode_stream(stream: &[u8], chunk_bytes: usize, body_bytes_max: usize) -> Vec<(u64, Bytes)> {
     let mut frames = Vec::new();
-    let Some((head, rest)) = stream.split_first_chunk::<STREAM_HEAD_BYTES>() else { return frames };
-    if decode_stream_head(*head).is_err() {
+    let Some((header, rest)) = stream.split_first_chunk::<STREAM_HEADER_BYTES>() else { return frames };
+    if decode_stream_header(*header).is_err() {
         return frames;
     }
-    let mut decoder = Decoder::new(body_bytes_max);
-    for piece in rest.chunks(piece_bytes) {
-        decoder.push(Bytes::copy_from_slice(piece));
+    let mut decoder = FrameDecoder::new(body_bytes_max);
+    for chunk in rest.chunks(chunk_bytes) {
+        decoder.push(Bytes::copy_from_slice(chunk));
         loop {
             match decoder.frame() {
-                Ok(Some((head, body))) => frames.push((head.id, body)),
+                Ok(Some((header, body))) => frames.push((header.id, body)),
                 Ok(None) => break,
                 Err(_) => return frames,
             }

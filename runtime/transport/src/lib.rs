@@ -1,60 +1,63 @@
-//! Bytes between nodes, and TLS towards clients: identities, who may talk to whom, and framed, multiplexed
-//! QUIC streams.
+//! Transport between nodes, and TLS for clients: identities, authentication, and framed, multiplexed QUIC
+//! streams.
 //!
-//! This crate owns quinn, rustls and rcgen. It must never know what a message means, which nodes are members,
-//! or who leads: it carries opaque bodies between nodes that prove, by certificates of one cluster, who they
-//! are.
+//! This crate wraps quinn, rustls and rcgen. It must not know what a message means, which nodes are members,
+//! or which node leads. It carries opaque bodies between nodes that authenticate with certificates from the
+//! same cluster.
 //!
-//! In reading order: [`Class`] and [`PeerOptions`] say what is carried and within which bounds;
-//! [`ClusterCa`], [`NodeIdentity`], [`Credentials`], [`JoinToken`] and [`SharedSecret`] say who is who;
-//! [`PeerNet`] carries
-//! requests, with [`Handler`] at the far end and [`TransportError`] when it fails, and [`Tunnel`]s; [`Threads`] says where that runs; [`https`] serves TLS to
-//! clients, and [`outside`] dials others by it.
+//! In reading order:
+//! - [`TrafficClass`] and [`PeerOptions`]: the kinds of traffic and their limits;
+//! - [`ClusterCa`], [`NodeIdentity`], [`Credentials`], [`JoinToken`] and [`SharedSecret`]: identities;
+//! - [`PeerNet`]: requests and [`Tunnel`]s, with a [`PeerHandler`] at the peer and [`TransportError`] for
+//!   failures;
+//! - [`NodeThreads`]: the threads on which the transport runs;
+//! - [`https`]: TLS for incoming clients;
+//! - [`outbound`]: TLS to hosts outside the cluster.
 
 mod ca;
 mod class;
+mod connection;
 mod credentials;
+mod dedicated_stream;
 mod error;
-mod expected;
 mod frame;
 #[doc(hidden)]
 pub mod fuzzing;
-mod gate;
 mod handler;
 pub mod https;
 mod identity;
 mod incoming;
 mod link;
 mod member;
+mod member_probe;
 mod name;
 mod net;
 mod options;
-pub mod outside;
-mod own_stream;
+pub mod outbound;
 mod peer;
 pub mod pem;
 mod quic;
 mod reader;
-mod serving;
+mod server_state;
 mod shared_secret;
 mod socket;
+mod stream_server;
 mod threads;
 mod tls;
 mod token;
 mod tunnel;
 mod udp;
-mod wire;
 
-pub use ca::{ClusterCa, IdentityError, NodeRequest, SignedNode, fingerprint_of_pem};
-pub use class::Class;
+pub use ca::{ClusterCa, IdentityError, NodeCertificates, SigningRequest, pem_fingerprint};
+pub use class::TrafficClass;
 pub use credentials::Credentials;
-pub use error::{Delivery, Peer, TransportError};
-pub use expected::expected_member;
-pub use handler::{Handler, Incoming};
+pub use error::{Delivery, PeerTarget, TransportError};
+pub use handler::{IncomingMessage, PeerHandler};
 pub use identity::{NodeIdentity, NodeKey};
-pub use net::{PeerNet, Traffic};
+pub use member_probe::detect_expected_member;
+pub use net::{PeerNet, TrafficStats};
 pub use options::{ClassLimits, PeerOptions};
-pub use shared_secret::{SECRET_LETTERS_MIN, SharedSecret};
-pub use threads::Threads;
+pub use shared_secret::{SECRET_CHARS_MIN, SharedSecret};
+pub use threads::NodeThreads;
 pub use token::{JoinToken, TokenError};
 pub use tunnel::Tunnel;

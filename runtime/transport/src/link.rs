@@ -1,7 +1,7 @@
-//! The dialling side of one connection: requests and one-way messages go out, replies come back.
+//! The client side of a connection, which sends requests and one-way messages and receives replies.
 //!
-//! Each class has one shared stream, opened when first used. A single task per stream writes what is queued,
-//! with many frames per write, and passes replies to their callers. Large bodies take a stream of their own.
+//! Each class has one shared stream, opened on first use. One task per stream writes the queued frames in
+//! batches and passes replies to their callers. Large bodies use a dedicated stream.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -14,305 +14,332 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout_at;
 
-use crate::class::Class;
+use crate::class::TrafficClass;
+use crate::connection::{PeerConnection, close_code, remaining_ms, reply_result, supports_cancel};
+use crate::dedicated_stream::request_on_dedicated_stream;
 use crate::error::{Delivery, TransportError};
-use crate::frame::{Batch, FrameError, Kind, Use, encode_stream_head};
+use crate::frame::{FrameBatch, FrameError, FrameKind, StreamType, encode_stream_header};
 use crate::options::PeerOptions;
-use crate::own_stream::request_on_own_stream;
-use crate::reader::{FrameReader, ReadFailure};
-use crate::threads::Threads;
+use crate::reader::{FrameReadError, FrameReader};
+use crate::threads::NodeThreads;
 use crate::tunnel::Tunnel;
-use crate::wire::{Wire, close_code, left_ms, outcome, takes_withdrawals};
 
-/// Frames taken from the queue for one write.
+/// The maximum number of frames in one write.
 const FRAMES_PER_WRITE_MAX: usize = 256;
 
-/// How long a replaced connection stays open for one-way messages that are queued or on their way: many round
-/// trips.
+/// How long a replaced connection stays open for one-way messages that are queued or in flight. Enough for
+/// many round trips.
 const LINGER: Duration = Duration::from_secs(1);
-/// How long it may wait for replies after that: as long as a forwarded call may take.
+/// How long a replaced connection then waits for replies. This is the longest that a forwarded call may take.
 const RETIRED_MAX: Duration = Duration::from_secs(300);
 
-/// A connection that this node has dialled, and the streams on it.
-pub(crate) struct Link {
-    pub(crate) wire: Wire,
-    /// The SHA-256 of the certificate that this node presented there.
-    pub(crate) shown: [u8; 32],
-    /// Whether the far end understands that a caller has disconnected.
-    withdraws: bool,
-    shared: [OnceLock<Queue>; Class::ALL.len()],
+/// An outgoing connection and its streams.
+pub(crate) struct PeerLink {
+    pub(crate) conn: PeerConnection,
+    /// The SHA-256 of the certificate that this node presented on the connection.
+    pub(crate) fingerprint: [u8; 32],
+    /// Whether the peer understands cancel frames.
+    can_cancel: bool,
+    shared: [OnceLock<SendQueue>; TrafficClass::ALL.len()],
     tasks: Mutex<JoinSet<()>>,
     options: Arc<PeerOptions>,
-    threads: Threads,
+    threads: NodeThreads,
 }
 
-/// The way to a shared stream.
-struct Queue {
-    frames: mpsc::Sender<Outgoing>,
-    /// Space for one-way messages, in KiB. Requests need none, because their callers hold their bodies
+/// The send queue of a shared stream.
+struct SendQueue {
+    frames: mpsc::Sender<OutgoingFrame>,
+    /// Capacity for one-way messages, in KiB. Requests need none, because their callers hold their bodies
     /// anyway.
-    room_kib: Arc<Semaphore>,
+    capacity_kib: Arc<Semaphore>,
 }
 
-/// A frame on its way to the wire.
-struct Outgoing {
+/// A frame waiting to be written.
+struct OutgoingFrame {
     body: Bytes,
     deadline: Instant,
-    whose: Whose,
+    kind: OutgoingKind,
 }
 
-enum Whose {
-    /// A request, and who waits for its reply.
-    Asked(Waiter),
-    /// A one-way message, and its room in the queue.
-    OneWay { _room: OwnedSemaphorePermit },
-    /// The caller of the request with this id has disconnected.
-    Withdrawn(u64),
+enum OutgoingKind {
+    /// A request and the caller that waits for its reply.
+    Request(ReplyWaiter),
+    /// A one-way message and its share of the queue's capacity.
+    OneWay { _capacity: OwnedSemaphorePermit },
+    /// The caller of the request with this ID has disconnected.
+    Cancel(u64),
 }
 
-/// The caller that waits for a reply. Its place among the requests under way is released when the reply
-/// arrives, not when the caller stops waiting, because the peer is busy until then.
-struct Waiter {
+/// A caller that waits for a reply. Its in-flight permit is released when the reply arrives, not when the
+/// caller stops waiting, because the peer is busy until then.
+struct ReplyWaiter {
     reply: oneshot::Sender<Result<Bytes, TransportError>>,
-    /// The id of its frame, or [`NOT_SENT`].
-    sent: Arc<AtomicU64>,
-    _place: OwnedSemaphorePermit,
+    /// The request's frame ID, or [`NOT_SENT`].
+    frame_id: Arc<AtomicU64>,
+    _permit: OwnedSemaphorePermit,
 }
 
-/// In place of a frame's id.
+/// The frame ID of a request that has not been sent.
 const NOT_SENT: u64 = u64::MAX;
 
 /// The caller's side of a request.
-struct Asked<'a> {
+struct PendingRequest<'a> {
     replied: oneshot::Receiver<Result<Bytes, TransportError>>,
-    sent: Arc<AtomicU64>,
-    /// Where to report that the caller has disconnected, if the far end understands it.
-    queue: Option<&'a mpsc::Sender<Outgoing>>,
+    frame_id: Arc<AtomicU64>,
+    /// The queue for a cancel frame, if the peer supports cancellation.
+    queue: Option<&'a mpsc::Sender<OutgoingFrame>>,
     deadline: Instant,
 }
 
-impl Asked<'_> {
-    /// Stops waiting. Returns the id under which the request was sent, if it was.
-    fn give_up(&mut self) -> Option<u64> {
-        // Either the writer sees that the caller has disconnected and does not send, or we see that it has
-        // sent.
+impl PendingRequest<'_> {
+    /// Stops waiting. Returns the request's frame ID, if it was sent.
+    fn stop_waiting(&mut self) -> Option<u64> {
+        // Either the writer sees that the caller has disconnected and does not send the request, or we see
+        // that it was sent.
         self.replied.close();
         fence(Ordering::SeqCst);
-        Some(self.sent.load(Ordering::SeqCst)).filter(|id| *id != NOT_SENT)
+        Some(self.frame_id.load(Ordering::SeqCst)).filter(|id| *id != NOT_SENT)
     }
 }
 
-impl Drop for Asked<'_> {
+impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
         if let Some(queue) = self.queue
-            && let Some(id) = self.give_up()
+            && let Some(id) = self.stop_waiting()
         {
-            // If the queue is full, the far end completes a request that nobody waits for.
-            let _ = queue.try_send(Outgoing {
+            // If the queue is full, the peer completes a request that nobody is waiting for.
+            let _ = queue.try_send(OutgoingFrame {
                 body: Bytes::new(),
                 deadline: self.deadline,
-                whose: Whose::Withdrawn(id),
+                kind: OutgoingKind::Cancel(id),
             });
         }
     }
 }
 
-/// Who waits, by frame id; none once the stream has ended.
-type Waiting = Mutex<Option<HashMap<u64, Waiter>>>;
+/// The waiting callers by frame ID. `None` once the stream has ended.
+type WaiterMap = Mutex<Option<HashMap<u64, ReplyWaiter>>>;
 
-impl Link {
-    pub(crate) fn new(wire: Wire, shown: [u8; 32], options: Arc<PeerOptions>, threads: Threads) -> Link {
-        let withdraws = takes_withdrawals(&wire.connection);
-        Link { wire, shown, withdraws, shared: Default::default(), tasks: Mutex::default(), options, threads }
+impl PeerLink {
+    pub(crate) fn new(
+        conn: PeerConnection,
+        fingerprint: [u8; 32],
+        options: Arc<PeerOptions>,
+        threads: NodeThreads,
+    ) -> PeerLink {
+        let can_cancel = supports_cancel(&conn.connection);
+        PeerLink {
+            conn,
+            fingerprint,
+            can_cancel,
+            shared: Default::default(),
+            tasks: Mutex::default(),
+            options,
+            threads,
+        }
     }
 
     pub(crate) async fn request(
         &self,
-        class: Class,
+        class: TrafficClass,
         body: Bytes,
         deadline: Instant,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Result<Bytes, TransportError> {
-        if class == Class::Bulk || class == Class::Join || body.len() > self.options.shared_body_bytes_max {
-            // Boxed, since every small request would carry the room for it.
-            return Box::pin(request_on_own_stream(&self.wire, &self.options, class, body, deadline)).await;
+        if class == TrafficClass::Bulk
+            || class == TrafficClass::Join
+            || body.len() > self.options.shared_body_bytes_max
+        {
+            // Boxed, so that it does not enlarge the future of every small request.
+            return Box::pin(request_on_dedicated_stream(&self.conn, &self.options, class, body, deadline))
+                .await;
         }
         let (reply, replied) = oneshot::channel();
-        let sent = Arc::new(AtomicU64::new(NOT_SENT));
-        let waiter = Waiter { reply, sent: Arc::clone(&sent), _place: place };
-        self.put(class, Outgoing { body, deadline, whose: Whose::Asked(waiter) }).await?;
-        let queue = (class == Class::Requests && self.withdraws).then(|| &self.queue(class).frames);
-        let mut asked = Asked { replied, sent, queue, deadline };
-        let replied = timeout_at(deadline.into(), &mut asked.replied).await;
-        // The far end gives up by itself at the deadline.
-        asked.queue = None;
+        let frame_id = Arc::new(AtomicU64::new(NOT_SENT));
+        let waiter = ReplyWaiter { reply, frame_id: Arc::clone(&frame_id), _permit: permit };
+        self.enqueue(class, OutgoingFrame { body, deadline, kind: OutgoingKind::Request(waiter) }).await?;
+        let queue = (class == TrafficClass::Requests && self.can_cancel).then(|| &self.queue(class).frames);
+        let mut pending = PendingRequest { replied, frame_id, queue, deadline };
+        let replied = timeout_at(deadline.into(), &mut pending.replied).await;
+        // The peer cancels the request itself at the deadline.
+        pending.queue = None;
         match replied {
             Ok(Ok(result)) => result,
-            // The stream's task has dropped the message unsent.
-            Ok(Err(_)) => Err(self.wire.lost(Delivery::NotSent)),
+            // The stream's task dropped the message without sending it.
+            Ok(Err(_)) => Err(self.conn.closed_error(Delivery::NotSent)),
             Err(_) => {
-                let delivery = if asked.give_up().is_some() { Delivery::Unknown } else { Delivery::NotSent };
+                let delivery =
+                    if pending.stop_waiting().is_some() { Delivery::Unknown } else { Delivery::NotSent };
                 Err(TransportError::Deadline { delivery })
             }
         }
     }
 
-    /// Opens a tunnel. The far end hears of it with the first bytes.
-    pub(crate) async fn tunnel(&self, place: OwnedSemaphorePermit) -> Result<Tunnel, TransportError> {
-        let lost = || self.wire.lost(Delivery::NotSent);
-        let (mut send, receive) = self.wire.connection.open_bi().await.map_err(|_| lost())?;
-        // Fails only when the connection is gone, which the write notices.
-        let _ = send.set_priority(Class::Bulk.priority());
-        let head = encode_stream_head(Class::Requests, Use::Tunnel);
-        send.write_all(&head).await.map_err(|_| lost())?;
-        Ok(Tunnel::new(receive, send, place))
+    /// Opens a tunnel. The peer learns of it when the first bytes arrive.
+    pub(crate) async fn tunnel(&self, permit: OwnedSemaphorePermit) -> Result<Tunnel, TransportError> {
+        let lost = || self.conn.closed_error(Delivery::NotSent);
+        let (mut send, receive) = self.conn.connection.open_bi().await.map_err(|_| lost())?;
+        // Fails only if the connection is closed, which the write detects.
+        let _ = send.set_priority(TrafficClass::Bulk.priority());
+        let header = encode_stream_header(TrafficClass::Requests, StreamType::Tunnel);
+        send.write_all(&header).await.map_err(|_| lost())?;
+        Ok(Tunnel::new(receive, send, permit))
     }
 
     pub(crate) async fn send(
         &self,
-        class: Class,
+        class: TrafficClass,
         body: Bytes,
         deadline: Instant,
     ) -> Result<(), TransportError> {
-        let room = Arc::clone(&self.queue(class).room_kib);
+        let capacity = Arc::clone(&self.queue(class).capacity_kib);
         let kib = body.len().clamp(1, self.options.queued_bytes_max).div_ceil(1024);
         let kib = u32::try_from(kib).unwrap_or(u32::MAX);
-        match timeout_at(deadline.into(), room.acquire_many_owned(kib)).await {
-            Ok(Ok(room)) => {
-                self.put(class, Outgoing { body, deadline, whose: Whose::OneWay { _room: room } }).await
+        match timeout_at(deadline.into(), capacity.acquire_many_owned(kib)).await {
+            Ok(Ok(capacity)) => {
+                self.enqueue(
+                    class,
+                    OutgoingFrame { body, deadline, kind: OutgoingKind::OneWay { _capacity: capacity } },
+                )
+                .await
             }
-            Ok(Err(_)) => Err(self.wire.lost(Delivery::NotSent)),
+            Ok(Err(_)) => Err(self.conn.closed_error(Delivery::NotSent)),
             Err(_) => Err(TransportError::Deadline { delivery: Delivery::NotSent }),
         }
     }
 
-    async fn put(&self, class: Class, outgoing: Outgoing) -> Result<(), TransportError> {
+    async fn enqueue(&self, class: TrafficClass, outgoing: OutgoingFrame) -> Result<(), TransportError> {
         let deadline = outgoing.deadline;
         let queue = &self.queue(class).frames;
         match queue.try_send(outgoing) {
             Ok(()) => Ok(()),
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(self.wire.lost(Delivery::NotSent)),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(self.conn.closed_error(Delivery::NotSent)),
             Err(mpsc::error::TrySendError::Full(outgoing)) => {
                 match timeout_at(deadline.into(), queue.send(outgoing)).await {
                     Ok(Ok(())) => Ok(()),
-                    Ok(Err(_)) => Err(self.wire.lost(Delivery::NotSent)),
+                    Ok(Err(_)) => Err(self.conn.closed_error(Delivery::NotSent)),
                     Err(_) => Err(TransportError::Deadline { delivery: Delivery::NotSent }),
                 }
             }
         }
     }
 
-    fn queue(&self, class: Class) -> &Queue {
+    fn queue(&self, class: TrafficClass) -> &SendQueue {
         self.shared[class.index()].get_or_init(|| self.open_shared(class))
     }
 
-    fn open_shared(&self, class: Class) -> Queue {
+    fn open_shared(&self, class: TrafficClass) -> SendQueue {
         let limits = self.options.limits(class);
         let (frames, queued) = mpsc::channel(limits.in_flight_max);
-        let room_kib = Arc::new(Semaphore::new(self.options.queued_bytes_max.div_ceil(1024)));
+        let capacity_kib = Arc::new(Semaphore::new(self.options.queued_bytes_max.div_ceil(1024)));
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        let stream = run_shared(self.wire.clone(), class, queued, limits.body_bytes_max);
+        let stream = run_shared(self.conn.clone(), class, queued, limits.body_bytes_max);
         self.threads.spawn_for(class, &mut tasks, stream);
-        Queue { frames, room_kib }
+        SendQueue { frames, capacity_kib }
     }
 }
 
-/// Closes a connection that has been replaced: what is queued is still sent, and callers get their replies.
-pub(crate) async fn retire(link: Arc<Link>) {
-    let connection = link.wire.connection.clone();
-    // It closes when its last user is done.
+/// Gracefully closes a replaced connection. Queued messages are still sent, and callers get their replies.
+pub(crate) async fn retire(link: Arc<PeerLink>) {
+    let connection = link.conn.connection.clone();
+    // The connection closes when its last user drops the link.
     if timeout_at((Instant::now() + LINGER).into(), connection.closed()).await.is_err() {
         drop(link);
         if timeout_at((Instant::now() + RETIRED_MAX).into(), connection.closed()).await.is_err() {
-            connection.close(close_code::ORDERLY, b"replaced by another connection");
+            connection.close(close_code::NORMAL, b"replaced by another connection");
         }
     }
 }
 
-impl Drop for Link {
+impl Drop for PeerLink {
     fn drop(&mut self) {
-        self.wire.connection.close(close_code::ORDERLY, b"no longer used");
+        self.conn.connection.close(close_code::NORMAL, b"no longer used");
     }
 }
 
-/// Runs a shared stream to its end, then tells all waiting callers.
-async fn run_shared(wire: Wire, class: Class, mut queued: mpsc::Receiver<Outgoing>, body_bytes_max: usize) {
-    let waiting: Waiting = Mutex::new(Some(HashMap::new()));
-    let ended = async {
-        let (mut send, receive) = wire.connection.open_bi().await.map_err(|_| None)?;
-        // Fails only when the connection is closed, which the next step notices.
+/// Runs a shared stream until it ends, then fails all waiting callers.
+async fn run_shared(
+    conn: PeerConnection,
+    class: TrafficClass,
+    mut queued: mpsc::Receiver<OutgoingFrame>,
+    body_bytes_max: usize,
+) {
+    let waiting: WaiterMap = Mutex::new(Some(HashMap::new()));
+    let result = async {
+        let (mut send, receive) = conn.connection.open_bi().await.map_err(|_| None)?;
+        // Fails only if the connection is closed, which the next step detects.
         let _ = send.set_priority(class.priority());
-        send.write_all(&encode_stream_head(class, Use::Shared)).await.map_err(|_| None)?;
+        send.write_all(&encode_stream_header(class, StreamType::Shared)).await.map_err(|_| None)?;
         let reader = FrameReader::new(receive, body_bytes_max);
         tokio::select! {
-            ended = write_queued(&mut queued, &waiting, send) => ended,
-            ended = read_replies(class, &waiting, reader) => ended,
+            result = write_queued(&mut queued, &waiting, send) => result,
+            result = read_replies(class, &waiting, reader) => result,
         }
     };
-    let failure: Result<(), Option<FrameError>> = ended.await;
-    // A connection that is gone already keeps its reason.
-    if let (Err(failure), None) = (failure, wire.connection.close_reason()) {
+    let failure: Result<(), Option<FrameError>> = result.await;
+    // A connection that is already closed keeps its original reason.
+    if let (Err(failure), None) = (failure, conn.connection.close_reason()) {
         let reason = failure.map_or_else(|| "a shared stream ended".to_owned(), |error| error.to_string());
-        wire.connection.close(close_code::PROTOCOL, reason.as_bytes());
+        conn.connection.close(close_code::PROTOCOL, reason.as_bytes());
     }
     queued.close();
-    let left = waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
-    for waiter in left.into_iter().flatten().map(|(_, waiter)| waiter) {
+    let remaining = waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
+    for waiter in remaining.into_iter().flatten().map(|(_, waiter)| waiter) {
         // A caller that has stopped waiting needs no answer.
-        let _ = waiter.reply.send(Err(wire.lost(Delivery::Unknown)));
+        let _ = waiter.reply.send(Err(conn.closed_error(Delivery::Unknown)));
     }
 }
 
-/// Writes what is queued until the link is dropped.
+/// Writes queued frames until the link is dropped.
 async fn write_queued(
-    queued: &mut mpsc::Receiver<Outgoing>,
-    waiting: &Waiting,
+    queued: &mut mpsc::Receiver<OutgoingFrame>,
+    waiting: &WaiterMap,
     mut send: SendStream,
 ) -> Result<(), Option<FrameError>> {
     let mut next_id = 0;
-    let mut taken = Vec::new();
-    let mut batch = Batch::default();
+    let mut frames = Vec::new();
+    let mut batch = FrameBatch::default();
     loop {
-        if queued.recv_many(&mut taken, FRAMES_PER_WRITE_MAX).await == 0 {
+        if queued.recv_many(&mut frames, FRAMES_PER_WRITE_MAX).await == 0 {
             return Ok(());
         }
-        // Yields first to tasks that are about to queue more: a write costs packets and system calls, not
-        // bytes. Who sends one way has gathered already.
-        if !matches!(taken[0].whose, Whose::OneWay { .. }) {
+        // Yield first to tasks that are about to queue more, because a write costs packets and system calls,
+        // not bytes. Senders of one-way messages have already batched them.
+        if !matches!(frames[0].kind, OutgoingKind::OneWay { .. }) {
             tokio::task::yield_now().await;
         }
-        while taken.len() < FRAMES_PER_WRITE_MAX
+        while frames.len() < FRAMES_PER_WRITE_MAX
             && let Ok(outgoing) = queued.try_recv()
         {
-            taken.push(outgoing);
+            frames.push(outgoing);
         }
         let now = Instant::now();
         {
             let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
             let Some(waiting) = waiting.as_mut() else { return Err(None) };
-            for Outgoing { body, deadline, whose } in taken.drain(..) {
-                let deadline_ms = left_ms(deadline, now);
-                let waiter = match whose {
-                    Whose::Asked(waiter) => waiter,
-                    Whose::OneWay { .. } => {
-                        batch.push(next_id, Kind::OneWay, deadline_ms, body);
+            for OutgoingFrame { body, deadline, kind } in frames.drain(..) {
+                let deadline_ms = remaining_ms(deadline, now);
+                let waiter = match kind {
+                    OutgoingKind::Request(waiter) => waiter,
+                    OutgoingKind::OneWay { .. } => {
+                        batch.push(next_id, FrameKind::OneWay, deadline_ms, body);
                         continue;
                     }
-                    Whose::Withdrawn(id) => {
-                        batch.push(id, Kind::Withdrawn, deadline_ms, body);
+                    OutgoingKind::Cancel(id) => {
+                        batch.push(id, FrameKind::Cancel, deadline_ms, body);
                         continue;
                     }
                 };
-                // This includes the id of a request that is not sent: its caller may still withdraw it, and
-                // no other request may have that id.
+                // Use up an ID even if the request is not sent. Its caller may still cancel it, so no other
+                // request may have that ID.
                 let id = next_id;
                 next_id += 1;
-                waiter.sent.store(id, Ordering::SeqCst);
+                waiter.frame_id.store(id, Ordering::SeqCst);
                 fence(Ordering::SeqCst);
                 if waiter.reply.is_closed() {
                     continue;
                 }
-                batch.push(id, Kind::Request, deadline_ms, body);
+                batch.push(id, FrameKind::Request, deadline_ms, body);
                 waiting.insert(id, waiter);
             }
         }
@@ -322,28 +349,28 @@ async fn write_queued(
     }
 }
 
-/// Hands replies to those who wait for them.
+/// Passes replies to their waiting callers.
 async fn read_replies(
-    class: Class,
-    waiting: &Waiting,
+    class: TrafficClass,
+    waiting: &WaiterMap,
     mut reader: FrameReader,
 ) -> Result<(), Option<FrameError>> {
     let mut arrived = Vec::new();
     loop {
         match reader.frame().await {
             Ok(Some(frame)) => arrived.push(frame),
-            Ok(None) | Err(ReadFailure::Stream(_) | ReadFailure::CutOff) => return Err(None),
-            Err(ReadFailure::Frame(error)) => return Err(Some(error)),
+            Ok(None) | Err(FrameReadError::Stream(_) | FrameReadError::Truncated) => return Err(None),
+            Err(FrameReadError::Frame(error)) => return Err(Some(error)),
         }
-        while let Some(frame) = reader.frame_at_hand().map_err(Some)? {
+        while let Some(frame) = reader.buffered_frame().map_err(Some)? {
             arrived.push(frame);
         }
         let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(waiting) = waiting.as_mut() else { return Err(None) };
-        for (head, body) in arrived.drain(..) {
-            if let Some(waiter) = waiting.remove(&head.id) {
+        for (header, body) in arrived.drain(..) {
+            if let Some(waiter) = waiting.remove(&header.id) {
                 // A late reply whose caller has stopped waiting is dropped here.
-                let _ = waiter.reply.send(outcome(class, head, body).map_err(Some)?);
+                let _ = waiter.reply.send(reply_result(class, header, body).map_err(Some)?);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The peer net: one UDP port that carries everything between this node and its peers.
+//! The peer transport: one UDP port that carries all traffic between this node and its peers.
 
 mod certificates;
 
@@ -17,87 +17,81 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
-use crate::class::Class;
-use crate::error::{Delivery, Peer as Who, TransportError};
-use crate::gate::Gate;
-use crate::handler::Handler;
+use crate::class::TrafficClass;
+use crate::connection::{PeerConnection, close_code};
+use crate::dedicated_stream::request_on_dedicated_stream;
+use crate::error::{Delivery, PeerTarget, TransportError};
+use crate::handler::PeerHandler;
 use crate::identity::{NodeIdentity, NodeKey};
-use crate::incoming::{node_at, run_gate};
-use crate::member::Member;
+use crate::incoming::{peer_node_id, run_accept_loop};
+use crate::member::MemberConfig;
 use crate::name::{join_name, node_name};
 use crate::options::PeerOptions;
-use crate::own_stream::request_on_own_stream;
-use crate::peer::{Dial, Dialler, Peer};
+use crate::peer::{DialAttempt, Dialler, RemotePeer};
 use crate::quic::{client_config, endpoint_config};
-use crate::socket::{Cuts, Passed, Socket, hold_bursts};
-use crate::threads::{TAKE_OVER_EVERY, Threads};
+use crate::server_state::ServerState;
+use crate::socket::{InstrumentedSocket, Partitions, TrafficCounters, enlarge_buffers};
+use crate::threads::{NodeThreads, TAKEOVER_INTERVAL};
 use crate::tls::joining_client;
 use crate::token::JoinToken;
 use crate::tunnel::Tunnel;
-use crate::udp::Udp;
-use crate::wire::{Wire, close_code};
+use crate::udp::MigratingUdpSocket;
 
-/// How long closing waits for peers to be told.
+/// How long `close` waits for peers to be notified.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
-/// What a joining node presents.
-const NOTHING: [u8; 32] = [0; 32];
+/// The fingerprint used by a joining node, which has no certificate.
+const NO_FINGERPRINT: [u8; 32] = [0; 32];
 
-/// One UDP port, the connections over it, and the handler for incoming messages. A clone is the same net.
+/// A UDP port, its connections, and the handler for incoming messages. Clones share the same transport.
 ///
-/// This node reaches peers over connections that it dials when first needed. Peers reach it over those that
-/// they dial. When the last clone is dropped, or [`PeerNet::close`] is called, everything ends. A handler
-/// that holds a clone keeps the net alive until `close`.
+/// This node reaches peers over connections that it dials on demand, and peers reach it over connections that
+/// they dial. The transport shuts down when the last clone is dropped or [`PeerNet::close`] is called. A
+/// handler that holds a clone keeps it alive until `close`.
 #[derive(Clone)]
 pub struct PeerNet {
-    inner: Arc<Inner>,
+    inner: Arc<PeerNetInner>,
 }
 
-struct Inner {
-    /// None once the net is closed, as for `tasks`.
+struct PeerNetInner {
+    /// `None` once the transport is closed, as is `tasks`.
     endpoint: Mutex<Option<Endpoint>>,
     /// Resolves when the socket is closed.
     port_freed: Mutex<Option<oneshot::Receiver<()>>>,
     address: SocketAddr,
     options: Arc<PeerOptions>,
-    cuts: Arc<Cuts>,
-    passed: Arc<Passed>,
-    /// None until there is an identity.
-    member: watch::Sender<Option<Arc<Member>>>,
-    /// What is shown to those who share a secret with this node.
-    common: OnceLock<NodeIdentity>,
+    partitions: Arc<Partitions>,
+    counters: Arc<TrafficCounters>,
+    /// `None` until the node has an identity.
+    member: watch::Sender<Option<Arc<MemberConfig>>>,
+    /// The identity presented to nodes that have the same shared secret.
+    shared_identity: OnceLock<NodeIdentity>,
     serving: OnceLock<()>,
-    peers: RwLock<HashMap<NodeId, Arc<Peer>>>,
-    /// The gate, and a task per dialled connection.
+    peers: RwLock<HashMap<NodeId, Arc<RemotePeer>>>,
+    /// The accept loop, and one task for each outgoing connection.
     tasks: Mutex<Option<JoinSet<()>>>,
-    /// The cluster's own are those on which the port was opened.
-    threads: Threads,
-    udp: Weak<Udp>,
+    /// The cluster threads are the runtime on which the port was opened.
+    threads: NodeThreads,
+    udp: Weak<MigratingUdpSocket>,
 }
 
-/// Figures for metrics, in bytes of UDP payload: QUIC's own included, what lies below it not.
+/// Traffic statistics for metrics, in bytes of UDP payload. They include QUIC's overhead but not that of
+/// lower layers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
-    /// Sent since the port was opened.
+pub struct TrafficStats {
+    /// Bytes sent since the port was opened.
     pub sent_bytes: u64,
-    /// Received since then.
+    /// Bytes received since the port was opened.
     pub received_bytes: u64,
 }
 
 impl PeerNet {
-    /// Opens the port. Without an identity the net can only join; without [`PeerNet::serve`] nobody can
-    /// connect to it. Must be called within a tokio runtime.
-    ///
-    /// # Errors
-    /// When the port cannot be opened.
+    /// Opens the port. Without an identity, the transport can only join. It accepts no connections until
+    /// [`PeerNet::serve`] is called. Must be called within a tokio runtime.
     pub fn bind(address: SocketAddr, key: &NodeKey, options: PeerOptions) -> Result<PeerNet, TransportError> {
         PeerNet::bind_with_secret(address, key.endpoint_secret(), options)
     }
 
-    /// As [`PeerNet::bind`], for a node whose key has changed since its endpoint's secret was derived from
-    /// it.
-    ///
-    /// # Errors
-    /// When the port cannot be opened.
+    /// Like [`PeerNet::bind`], for a node whose key has changed since its endpoint secret was derived.
     pub fn bind_with_secret(
         address: SocketAddr,
         endpoint_secret: [u8; 32],
@@ -105,32 +99,37 @@ impl PeerNet {
     ) -> Result<PeerNet, TransportError> {
         let failed = |error: std::io::Error| TransportError::Bind { address, reason: error.to_string() };
         let socket = std::net::UdpSocket::bind(address).map_err(failed)?;
-        hold_bursts(&socket);
-        let threads = Threads::new(Handle::current());
-        let inner = Arc::new(Udp::new(socket).map_err(failed)?);
+        enlarge_buffers(&socket);
+        let threads = NodeThreads::new(Handle::current());
+        let inner = Arc::new(MigratingUdpSocket::new(socket).map_err(failed)?);
         let udp = Arc::downgrade(&inner);
-        let cuts = Arc::new(Cuts::default());
+        let partitions = Arc::new(Partitions::default());
         let (open, port_freed) = oneshot::channel();
-        let passed = Arc::new(Passed::default());
-        let (cut, counted) = (Arc::clone(&cuts), Arc::clone(&passed));
-        let socket = Arc::new(Socket { inner, cuts: cut, passed: counted, _open: open });
+        let counters = Arc::new(TrafficCounters::default());
+        let (socket_partitions, socket_counters) = (Arc::clone(&partitions), Arc::clone(&counters));
+        let socket = Arc::new(InstrumentedSocket {
+            inner,
+            partitions: socket_partitions,
+            counters: socket_counters,
+            _open: open,
+        });
         let mut options = options;
         for limits in &mut options.classes {
-            // The length of a frame has 32 bits.
+            // A frame's length field has 32 bits.
             limits.body_bytes_max = limits.body_bytes_max.min(u32::MAX as usize);
         }
         let (config, runtime) = (endpoint_config(endpoint_secret), Arc::new(threads.clone()));
         let endpoint = Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)?;
         let address = endpoint.local_addr().map_err(failed)?;
-        let inner = Inner {
+        let inner = PeerNetInner {
             endpoint: Mutex::new(Some(endpoint)),
             port_freed: Mutex::new(Some(port_freed)),
             address,
             options: Arc::new(options),
-            cuts,
-            passed,
+            partitions,
+            counters,
             member: watch::Sender::new(None),
-            common: OnceLock::new(),
+            shared_identity: OnceLock::new(),
             serving: OnceLock::new(),
             peers: RwLock::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
@@ -140,96 +139,91 @@ impl PeerNet {
         Ok(PeerNet { inner: Arc::new(inner) })
     }
 
-    /// Where the work between nodes runs.
-    pub fn threads(&self) -> &Threads {
+    /// Returns the threads on which the transport runs.
+    pub fn threads(&self) -> &NodeThreads {
         &self.inner.threads
     }
 
-    /// From now on the threads of calls do the work between nodes, as far as they keep up, and all handlers of
-    /// [`Class::Requests`] run there. Only the first call counts.
-    ///
-    /// # Errors
-    /// When the net is closed, or the process has no file descriptor left.
+    /// Moves the transport's work to the call threads, as far as they keep up. All handlers of
+    /// [`TrafficClass::Requests`] then run there. Only the first call has an effect. Fails if the transport
+    /// is closed or the process is out of file descriptors.
     pub fn share_threads(&self, calls: CallThreads) -> Result<(), TransportError> {
-        let Inner { threads, udp, address, .. } = &*self.inner;
+        let PeerNetInner { threads, udp, address, .. } = &*self.inner;
         let (threads, udp) = (threads.clone(), udp.upgrade().ok_or(TransportError::Closed)?);
         if !threads.set_calls(calls.clone()) {
             return Ok(());
         }
-        udp.wait_on(calls.in_use())
+        udp.register_with(calls.active())
             .map_err(|error| TransportError::Bind { address: *address, reason: error.to_string() })?;
         self.inner.spawn(async move {
             loop {
-                sleep(TAKE_OVER_EVERY).await;
+                sleep(TAKEOVER_INTERVAL).await;
                 threads.take_over();
-                // Where it fails, the threads before go on waiting until the next try.
-                let _ = udp.wait_on(calls.in_use());
-                udp.look();
+                // On failure, the previous runtime keeps polling the socket until the next attempt.
+                let _ = udp.register_with(calls.active());
+                udp.request_read();
             }
         })
     }
 
-    /// Where the port is.
+    /// Returns the local address.
     pub fn address(&self) -> SocketAddr {
         self.inner.address
     }
 
-    /// What the peers and this node have sent each other since the port was opened.
-    pub fn traffic(&self) -> Traffic {
-        let Passed { sent, received } = &*self.inner.passed;
-        Traffic { sent_bytes: sent.load(Ordering::Relaxed), received_bytes: received.load(Ordering::Relaxed) }
+    /// Returns the bytes exchanged with peers since the port was opened.
+    pub fn traffic(&self) -> TrafficStats {
+        let TrafficCounters { sent, received } = &*self.inner.counters;
+        TrafficStats {
+            sent_bytes: sent.load(Ordering::Relaxed),
+            received_bytes: received.load(Ordering::Relaxed),
+        }
     }
 
-    /// From now on peers may connect, and `handler` gets what they send.
-    ///
-    /// # Errors
-    /// Without an identity, when called twice, and when closed.
-    pub fn serve(&self, handler: Arc<dyn Handler>) -> Result<(), TransportError> {
+    /// Starts accepting connections, and passes their messages to `handler`. Fails if the node has no
+    /// identity, is already serving, or the transport is closed.
+    pub fn serve(&self, handler: Arc<dyn PeerHandler>) -> Result<(), TransportError> {
         let member = self.member()?;
         self.inner
             .serving
             .set(())
             .map_err(|()| TransportError::Identity("this node is already serving".to_owned()))?;
-        let member_as_it_changes = self.inner.member.subscribe();
-        let gate = Arc::new(Gate::new(
+        let member_updates = self.inner.member.subscribe();
+        let server = Arc::new(ServerState::new(
             handler,
             Arc::clone(&self.inner.options),
-            member_as_it_changes,
+            member_updates,
             self.threads().clone(),
         ));
         let endpoint = self.inner.endpoint()?;
         endpoint.set_server_config(Some(member.server.clone()));
-        self.inner.spawn(run_gate(endpoint, gate))
+        self.inner.spawn(run_accept_loop(endpoint, server))
     }
 
-    /// Asks `node` and waits for its reply.
-    ///
-    /// # Errors
-    /// [`TransportError::delivery`] says whether the peer may have acted on the request.
+    /// Sends a request to `node` and waits for the reply. After an error, [`TransportError::delivery`]
+    /// reports whether the peer may have acted on it.
     ///
     /// # Cancel safety
-    /// Dropping the future drops the reply, but the request may still be handled. For [`Class::Requests`], a
-    /// running handler at the far end is dropped too.
+    /// Dropping the future discards the reply, but the request may still be handled. For
+    /// [`TrafficClass::Requests`], the peer's running handler is dropped too.
     pub async fn request(
         &self,
         node: NodeId,
         address: SocketAddr,
-        class: Class,
+        class: TrafficClass,
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, TransportError> {
         self.check_size(class, &body)?;
         check_deadline(deadline)?;
         let peer = self.peer(node);
-        let place = peer.place(class, deadline, &self.inner.options).await?;
+        let permit = peer.acquire_permit(class, deadline, &self.inner.options).await?;
         let link = peer.link(address, deadline, |dial| self.dial(&peer, dial)).await?;
-        link.request(class, body, deadline, place).await
+        link.request(class, body, deadline, permit).await
     }
 
-    /// Opens a tunnel to `node`. Its build must know formats of level 8.
-    ///
-    /// # Errors
-    /// When there is no connection before the deadline, or too many tunnels: the peer has got nothing.
+    /// Opens a tunnel to `node`, which must support format level 8. Fails if there is no connection by the
+    /// deadline, or there are too many tunnels. In both cases the peer has received nothing.
     pub async fn tunnel(
         &self,
         node: NodeId,
@@ -238,25 +232,23 @@ impl PeerNet {
     ) -> Result<Tunnel, TransportError> {
         check_deadline(deadline)?;
         let peer = self.peer(node);
-        let place = peer.place_of_tunnel()?;
+        let permit = peer.try_acquire_tunnel_permit()?;
         let link = peer.link(address, deadline, |dial| self.dial(&peer, dial)).await?;
-        let opened = timeout_at(deadline.into(), link.tunnel(place)).await;
+        let opened = timeout_at(deadline.into(), link.tunnel(permit)).await;
         opened.unwrap_or(Err(TransportError::Deadline { delivery: Delivery::NotSent }))
     }
 
-    /// Sends a message that has no reply. Messages of a class to a peer arrive in order; when a connection
-    /// breaks, those under way are lost, and later ones may still arrive.
-    ///
-    /// # Errors
-    /// When the message could not be queued for sending before the deadline.
+    /// Sends a one-way message. Messages of one class to one peer arrive in order. If the connection breaks,
+    /// messages in flight are lost, but later ones may still arrive. Fails if the message cannot be queued
+    /// before the deadline.
     ///
     /// # Cancel safety
-    /// Dropping the future may or may not send the message.
+    /// If the future is dropped, the message may or may not be sent.
     pub async fn send(
         &self,
         node: NodeId,
         address: SocketAddr,
-        class: Class,
+        class: TrafficClass,
         body: Bytes,
         deadline: Instant,
     ) -> Result<(), TransportError> {
@@ -267,11 +259,9 @@ impl PeerNet {
         link.send(class, body, deadline).await
     }
 
-    /// Asks any node of the token's cluster, without a certificate, over a separate connection. The cluster
-    /// is verified before anything is sent. Returns which node answered, and its reply.
-    ///
-    /// # Errors
-    /// As [`PeerNet::request`].
+    /// Sends a request to any node of the token's cluster, over a separate connection without a client
+    /// certificate. The cluster is verified before anything is sent. Returns the node that answered and its
+    /// reply. Errors are as for [`PeerNet::request`].
     pub async fn join(
         &self,
         address: SocketAddr,
@@ -279,71 +269,70 @@ impl PeerNet {
         body: Bytes,
         deadline: Instant,
     ) -> Result<(NodeId, Bytes), TransportError> {
-        self.check_size(Class::Join, &body)?;
+        self.check_size(TrafficClass::Join, &body)?;
         let options = &self.inner.options;
         let config = joining_client(token).map_err(|error| TransportError::Identity(error.to_string()))?;
         let dialler = Dialler {
             endpoint: self.inner.endpoint()?,
             config: client_config(config, options),
-            shown: NOTHING,
+            fingerprint: NO_FINGERPRINT,
             server_name: join_name(token.cluster()),
             options: Arc::clone(options),
             threads: self.threads().clone(),
         };
-        let refused = |reason| TransportError::Connect { node: Who::Any, address, reason };
+        let connect_error = |reason| TransportError::Connect { node: PeerTarget::Any, address, reason };
         let until = deadline.min(Instant::now() + options.connect_max);
-        let connection = dialler.dial(address, until).await.map_err(refused)?;
-        let node = node_at(&connection)
-            .ok_or_else(|| refused("the peer did not present a node certificate".to_owned()))?;
-        let wire = Wire { connection, peer: Who::Node(node) };
-        let reply = request_on_own_stream(&wire, options, Class::Join, body, deadline).await;
-        wire.connection.close(close_code::ORDERLY, b"asked");
+        let connection = dialler.dial(address, until).await.map_err(connect_error)?;
+        let node = peer_node_id(&connection)
+            .ok_or_else(|| connect_error("the peer did not present a node certificate".to_owned()))?;
+        let conn = PeerConnection { connection, peer: PeerTarget::Node(node) };
+        let reply = request_on_dedicated_stream(&conn, options, TrafficClass::Join, body, deadline).await;
+        conn.connection.close(close_code::NORMAL, b"asked");
         Ok((node, reply?))
     }
 
-    /// Forgets a peer: its connection is closed, and requests to it fail.
+    /// Removes a peer, closing its connection and failing the requests to it.
     pub fn forget(&self, node: NodeId) {
         let peer = self.inner.peers.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
         if let Some(peer) = peer {
-            peer.forget();
+            peer.disconnect();
         }
     }
 
-    /// For tests and drills: from now on no packet is exchanged with this address, as if a cable had been
-    /// cut.
-    pub fn cut(&self, address: SocketAddr) {
-        self.inner.cuts.cut(address);
+    /// Simulates a network partition by dropping all packets to and from `address`. For tests and failpoints.
+    pub fn partition(&self, address: SocketAddr) {
+        self.inner.partitions.partition(address);
     }
 
-    /// Undoes [`PeerNet::cut`].
+    /// Undoes [`PeerNet::partition`].
     pub fn heal(&self, address: SocketAddr) {
-        self.inner.cuts.heal(address);
+        self.inner.partitions.heal(address);
     }
 
-    /// For tests and drills: cuts this node off from everybody.
-    pub fn cut_all(&self) {
-        self.inner.cuts.cut_all();
+    /// Simulates a network partition from all peers. For tests and failpoints.
+    pub fn partition_all(&self) {
+        self.inner.partitions.partition_all();
     }
 
-    /// Undoes [`PeerNet::cut_all`] and every [`PeerNet::cut`].
+    /// Undoes [`PeerNet::partition_all`] and every [`PeerNet::partition`].
     pub fn heal_all(&self) {
-        self.inner.cuts.heal_all();
+        self.inner.partitions.heal_all();
     }
 
-    /// Ends everything: stops handlers, tells peers, frees the port.
+    /// Stops the handlers, notifies peers and releases the port.
     pub async fn close(&self) {
         let Some(endpoint) = lock(&self.inner.endpoint).take() else { return };
-        endpoint.close(close_code::ORDERLY, b"closing");
+        endpoint.close(close_code::NORMAL, b"closing");
         let tasks = lock(&self.inner.tasks).take();
         if let Some(mut tasks) = tasks {
             tasks.shutdown().await;
         }
         let peers = std::mem::take(&mut *self.inner.peers.write().unwrap_or_else(PoisonError::into_inner));
         for peer in peers.into_values() {
-            peer.forget();
+            peer.disconnect();
         }
         let port_freed = lock(&self.inner.port_freed).take();
-        let ended = async {
+        let closed = async {
             endpoint.wait_idle().await;
             drop(endpoint);
             if let Some(port_freed) = port_freed {
@@ -351,41 +340,41 @@ impl PeerNet {
                 let _ = port_freed.await;
             }
         };
-        // Peers that cannot be told will notice that the connection is silent.
-        let _ = timeout(CLOSE_MAX, ended).await;
+        // Peers that cannot be notified will hit their idle timeout.
+        let _ = timeout(CLOSE_MAX, closed).await;
     }
 
-    fn member(&self) -> Result<Arc<Member>, TransportError> {
+    fn member(&self) -> Result<Arc<MemberConfig>, TransportError> {
         self.inner.member.borrow().clone().ok_or(TransportError::NoIdentity)
     }
 
-    fn peer(&self, node: NodeId) -> Arc<Peer> {
+    fn peer(&self, node: NodeId) -> Arc<RemotePeer> {
         let peers = &self.inner.peers;
         if let Some(peer) = peers.read().unwrap_or_else(PoisonError::into_inner).get(&node) {
             return Arc::clone(peer);
         }
         let mut peers = peers.write().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(peers.entry(node).or_insert_with(|| Arc::new(Peer::new(node, &self.inner.options))))
+        Arc::clone(peers.entry(node).or_insert_with(|| Arc::new(RemotePeer::new(node, &self.inner.options))))
     }
 
-    fn dialler(&self, member: &Member, node: NodeId) -> Result<Dialler, TransportError> {
+    fn dialler(&self, member: &MemberConfig, node: NodeId) -> Result<Dialler, TransportError> {
         Ok(Dialler {
             endpoint: self.inner.endpoint()?,
             config: member.client.clone(),
-            shown: member.fingerprint,
+            fingerprint: member.fingerprint,
             server_name: node_name(member.cluster, node),
             options: Arc::clone(&self.inner.options),
             threads: self.threads().clone(),
         })
     }
 
-    fn dial(&self, peer: &Arc<Peer>, dial: Dial) -> Result<(), TransportError> {
+    fn dial(&self, peer: &Arc<RemotePeer>, dial: DialAttempt) -> Result<(), TransportError> {
         let member = self.member()?;
         let dialler = self.dialler(&member, peer.node)?;
         self.inner.spawn(Arc::clone(peer).run_dial(dialler, dial))
     }
 
-    fn check_size(&self, class: Class, body: &Bytes) -> Result<(), TransportError> {
+    fn check_size(&self, class: TrafficClass, body: &Bytes) -> Result<(), TransportError> {
         let bytes_max = self.inner.options.limits(class).body_bytes_max;
         if body.len() > bytes_max {
             return Err(TransportError::TooLarge { class, bytes: body.len(), bytes_max });
@@ -394,7 +383,7 @@ impl PeerNet {
     }
 }
 
-impl Inner {
+impl PeerNetInner {
     fn endpoint(&self) -> Result<Endpoint, TransportError> {
         lock(&self.endpoint).clone().ok_or(TransportError::Closed)
     }
@@ -403,15 +392,15 @@ impl Inner {
         let mut tasks = lock(&self.tasks);
         let tasks = tasks.as_mut().ok_or(TransportError::Closed)?;
         while tasks.try_join_next().is_some() {}
-        tasks.spawn_on(task, self.threads.own());
+        tasks.spawn_on(task, self.threads.cluster());
         Ok(())
     }
 }
 
-impl Drop for Inner {
+impl Drop for PeerNetInner {
     fn drop(&mut self) {
         if let Some(endpoint) = lock(&self.endpoint).take() {
-            endpoint.close(close_code::ORDERLY, b"closing");
+            endpoint.close(close_code::NORMAL, b"closing");
         }
     }
 }
@@ -421,7 +410,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A message whose deadline has passed is not sent, however fast the network is.
+/// Fails if the deadline has passed, so that an expired message is never sent.
 fn check_deadline(deadline: Instant) -> Result<(), TransportError> {
     if Instant::now() < deadline {
         return Ok(());

@@ -1,4 +1,4 @@
-//! One peer: the connection to it, which is dialled when needed, and again after a pause if that fails.
+//! The connection to one peer, which is dialled on demand and redialled with backoff.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,33 +10,33 @@ use shardloom_sharding::ids::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout_at;
 
-use crate::class::Class;
-use crate::error::{Delivery, Peer as Who, TransportError};
-use crate::link::Link;
+use crate::class::TrafficClass;
+use crate::connection::{PeerConnection, close_code, rejection_reason};
+use crate::error::{Delivery, PeerTarget, TransportError};
+use crate::link::PeerLink;
 use crate::options::PeerOptions;
-use crate::threads::Threads;
+use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
-use crate::wire::{Wire, close_code, refusal};
 
-/// A connection that broke sooner than this counts as a failed dial. So a peer that accepts and then refuses
-/// is not dialled endlessly.
-const SETTLED_AFTER: Duration = Duration::from_secs(1);
+/// A connection that breaks sooner than this counts as a failed dial, so that a peer that accepts and then
+/// rejects is not dialled in a tight loop.
+const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// What this node knows about reaching a peer.
-pub(crate) struct Peer {
+/// The connection state and in-flight limits for one peer.
+pub(crate) struct RemotePeer {
     pub(crate) node: NodeId,
-    state: watch::Sender<State>,
+    state: watch::Sender<ConnectionState>,
     dials: AtomicU64,
-    in_flight: [Arc<Semaphore>; Class::ALL.len()],
+    in_flight: [Arc<Semaphore>; TrafficClass::ALL.len()],
     tunnels: Arc<Semaphore>,
 }
 
 #[derive(Clone)]
-enum State {
-    /// Never dialled, or a long-lived connection ended: the next request dials.
+enum ConnectionState {
+    /// Never dialled, or a long-lived connection ended. The next request dials.
     Idle,
-    Dialling(Dial),
-    Up(SocketAddr, Arc<Link>),
+    Dialling(DialAttempt),
+    Up(SocketAddr, Arc<PeerLink>),
     /// The last dial failed.
     Down {
         address: SocketAddr,
@@ -46,71 +46,78 @@ enum State {
     },
 }
 
-/// A dial that has begun.
+/// A dial in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Dial {
+pub(crate) struct DialAttempt {
     number: u64,
     address: SocketAddr,
-    /// How many have failed before.
+    /// The number of earlier failed dials.
     failures: u32,
 }
 
-/// What is needed to dial.
+/// The endpoint and configuration needed to dial a peer.
 #[derive(Clone)]
 pub(crate) struct Dialler {
     pub(crate) endpoint: Endpoint,
     pub(crate) config: ClientConfig,
-    /// The SHA-256 of the certificate that this node shows.
-    pub(crate) shown: [u8; 32],
+    /// The SHA-256 of the certificate that this node presents.
+    pub(crate) fingerprint: [u8; 32],
     pub(crate) server_name: String,
     pub(crate) options: Arc<PeerOptions>,
-    pub(crate) threads: Threads,
+    pub(crate) threads: NodeThreads,
 }
 
-impl Peer {
-    pub(crate) fn new(node: NodeId, options: &PeerOptions) -> Peer {
-        let in_flight = Class::ALL.map(|class| Arc::new(Semaphore::new(options.limits(class).in_flight_max)));
+impl RemotePeer {
+    pub(crate) fn new(node: NodeId, options: &PeerOptions) -> RemotePeer {
+        let in_flight =
+            TrafficClass::ALL.map(|class| Arc::new(Semaphore::new(options.limits(class).in_flight_max)));
         let tunnels = Arc::new(Semaphore::new(TUNNELS_MAX));
-        Peer { node, state: watch::Sender::new(State::Idle), dials: AtomicU64::new(0), in_flight, tunnels }
+        RemotePeer {
+            node,
+            state: watch::Sender::new(ConnectionState::Idle),
+            dials: AtomicU64::new(0),
+            in_flight,
+            tunnels,
+        }
     }
 
-    /// A place among the tunnels to it, if there is one.
-    pub(crate) fn place_of_tunnel(&self) -> Result<OwnedSemaphorePermit, TransportError> {
-        let full = TransportError::Overloaded { class: Class::Requests, at_peer: false };
+    /// Acquires a permit for a tunnel to this peer, without waiting.
+    pub(crate) fn try_acquire_tunnel_permit(&self) -> Result<OwnedSemaphorePermit, TransportError> {
+        let full = TransportError::Overloaded { class: TrafficClass::Requests, at_peer: false };
         Arc::clone(&self.tunnels).try_acquire_owned().map_err(|_| full)
     }
 
-    /// A place among the requests under way; waits a little for one.
-    pub(crate) async fn place(
+    /// Acquires an in-flight permit, waiting briefly if necessary.
+    pub(crate) async fn acquire_permit(
         &self,
-        class: Class,
+        class: TrafficClass,
         deadline: Instant,
         options: &PeerOptions,
     ) -> Result<OwnedSemaphorePermit, TransportError> {
-        let places = &self.in_flight[class.index()];
-        if let Ok(place) = Arc::clone(places).try_acquire_owned() {
-            return Ok(place);
+        let permits = &self.in_flight[class.index()];
+        if let Ok(permit) = Arc::clone(permits).try_acquire_owned() {
+            return Ok(permit);
         }
         let until = deadline.min(Instant::now() + options.in_flight_wait_max);
-        match timeout_at(until.into(), Arc::clone(places).acquire_owned()).await {
-            Ok(Ok(place)) => Ok(place),
+        match timeout_at(until.into(), Arc::clone(permits).acquire_owned()).await {
+            Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) => Err(TransportError::Closed),
             Err(_) => Err(TransportError::Overloaded { class, at_peer: false }),
         }
     }
 
-    /// The connection to the peer. When there is none, `dial` is called for the one caller that starts the
-    /// dial.
+    /// Returns the connection to the peer. If there is none, exactly one caller starts a dial by calling
+    /// `dial`.
     ///
     /// # Cancel safety
-    /// Safe: the dial belongs to no caller.
+    /// Cancel safe, because the dial is not owned by any caller.
     pub(crate) async fn link(
         self: &Arc<Self>,
         address: SocketAddr,
         deadline: Instant,
-        dial: impl Fn(Dial) -> Result<(), TransportError>,
-    ) -> Result<Arc<Link>, TransportError> {
-        if let State::Up(at, link) = &*self.state.borrow()
+        dial: impl Fn(DialAttempt) -> Result<(), TransportError>,
+    ) -> Result<Arc<PeerLink>, TransportError> {
+        if let ConnectionState::Up(at, link) = &*self.state.borrow()
             && *at == address
         {
             return Ok(Arc::clone(link));
@@ -118,14 +125,17 @@ impl Peer {
         let mut state = self.state.subscribe();
         let mut waited = false;
         loop {
-            let seen = state.borrow_and_update().clone();
-            match seen {
-                // Who answers has proved to be the peer, wherever that is. A new caller with another address may
-                // know better where it is, and dials there. One that has waited takes what has come of the dial:
-                // callers with two addresses would otherwise replace each other's dials for ever.
-                State::Up(at, link) if waited || at == address => return Ok(link),
-                State::Down { error, .. } if waited => return Err(error),
-                State::Down { address: at, until, error, .. } if at == address && until > Instant::now() => {
+            let current = state.borrow_and_update().clone();
+            match current {
+                // An established connection is authenticated, so its address does not matter. A new caller
+                // with a different address may have newer information, and dials it. A caller that has waited
+                // accepts the dial's result. Otherwise callers with two addresses would replace each other's
+                // dials forever.
+                ConnectionState::Up(at, link) if waited || at == address => return Ok(link),
+                ConnectionState::Down { error, .. } if waited => return Err(error),
+                ConnectionState::Down { address: at, until, error, .. }
+                    if at == address && until > Instant::now() =>
+                {
                     return Err(TransportError::BackingOff {
                         node: self.node,
                         address,
@@ -133,12 +143,15 @@ impl Peer {
                         reason: error.to_string(),
                     });
                 }
-                State::Dialling(begun) if waited || begun.address == address => {}
-                State::Idle | State::Up(..) | State::Down { .. } | State::Dialling(_) => {
-                    if let Some(begun) = self.begin_dialling(address)
-                        && let Err(error) = dial(begun)
+                ConnectionState::Dialling(attempt) if waited || attempt.address == address => {}
+                ConnectionState::Idle
+                | ConnectionState::Up(..)
+                | ConnectionState::Down { .. }
+                | ConnectionState::Dialling(_) => {
+                    if let Some(attempt) = self.start_dial(address)
+                        && let Err(error) = dial(attempt)
                     {
-                        self.forget();
+                        self.disconnect();
                         return Err(error);
                     }
                 }
@@ -152,37 +165,41 @@ impl Peer {
         }
     }
 
-    /// Marks the peer as being dialled; none if another dial to this address has begun.
-    fn begin_dialling(&self, address: SocketAddr) -> Option<Dial> {
-        let mut begun = None;
+    /// Marks the peer as being dialled. Returns `None` if a dial or connection to this address already
+    /// exists.
+    fn start_dial(&self, address: SocketAddr) -> Option<DialAttempt> {
+        let mut attempt = None;
         self.state.send_if_modified(|state| {
             let failures = match state {
-                State::Dialling(Dial { address: at, .. }) | State::Up(at, _) if *at == address => {
+                ConnectionState::Dialling(DialAttempt { address: at, .. }) | ConnectionState::Up(at, _)
+                    if *at == address =>
+                {
                     return false;
                 }
-                State::Down { failures, .. } => *failures,
+                ConnectionState::Down { failures, .. } => *failures,
                 _ => 0,
             };
-            let dial = Dial { number: self.dials.fetch_add(1, Ordering::Relaxed), address, failures };
-            begun = Some(dial);
-            *state = State::Dialling(dial);
+            let dial = DialAttempt { number: self.dials.fetch_add(1, Ordering::Relaxed), address, failures };
+            attempt = Some(dial);
+            *state = ConnectionState::Dialling(dial);
             true
         });
-        begun
+        attempt
     }
 
     /// Closes the connection.
-    pub(crate) fn forget(&self) {
-        if let State::Up(_, link) = self.state.send_replace(State::Idle) {
-            link.wire.connection.close(close_code::ORDERLY, b"forgotten");
+    pub(crate) fn disconnect(&self) {
+        if let ConnectionState::Up(_, link) = self.state.send_replace(ConnectionState::Idle) {
+            link.conn.connection.close(close_code::NORMAL, b"forgotten");
         }
     }
 
-    /// Dials, and runs until the connection has ended. Ends at once if another dial takes its place: each would
-    /// hold memory until its time is over.
-    pub(crate) async fn run_dial(self: Arc<Self>, dialler: Dialler, dial: Dial) {
-        let Dial { address, failures, .. } = dial;
-        let is_current = |state: &State| matches!(state, State::Dialling(now) if *now == dial);
+    /// Dials the peer and runs until the connection ends. Returns immediately if another dial replaces this
+    /// one, since each would otherwise hold memory until it times out.
+    pub(crate) async fn run_dial(self: Arc<Self>, dialler: Dialler, dial: DialAttempt) {
+        let DialAttempt { address, failures, .. } = dial;
+        let is_current =
+            |state: &ConnectionState| matches!(state, ConnectionState::Dialling(current) if *current == dial);
         let mut state = self.state.subscribe();
         let replaced = async { drop(state.wait_for(|state| !is_current(state)).await) };
         let dialled = tokio::select! {
@@ -191,11 +208,11 @@ impl Peer {
         };
         match dialled {
             Ok(connection) => {
-                let link = self.link_over(&dialler, connection.clone());
+                let link = self.new_link(&dialler, connection.clone());
                 let up = self.state.send_if_modified(|state| {
                     let wanted = is_current(state);
                     if wanted {
-                        *state = State::Up(address, link);
+                        *state = ConnectionState::Up(address, link);
                     }
                     wanted
                 });
@@ -205,8 +222,8 @@ impl Peer {
             }
             Err(reason) => {
                 tracing::debug!(node = %self.node, %address, reason, "cannot connect to peer");
-                let error = TransportError::Connect { node: Who::Node(self.node), address, reason };
-                let down = self.down(&dialler.options, address, failures, error);
+                let error = TransportError::Connect { node: PeerTarget::Node(self.node), address, reason };
+                let down = self.down_state(&dialler.options, address, failures, error);
                 self.state.send_if_modified(|state| {
                     let wanted = is_current(state);
                     if wanted {
@@ -229,80 +246,86 @@ impl Peer {
         let since = Instant::now();
         let closed = connection.closed().await;
         tracing::debug!(node = %self.node, %address, reason = %closed, "outgoing peer connection closed");
-        let reason = refusal(&closed).unwrap_or_else(|| closed.to_string());
-        let error = TransportError::Connect { node: Who::Node(self.node), address, reason };
-        let next = match since.elapsed() < SETTLED_AFTER {
-            true => self.down(options, address, failures, error),
-            false => State::Idle,
+        let reason = rejection_reason(&closed).unwrap_or_else(|| closed.to_string());
+        let error = TransportError::Connect { node: PeerTarget::Node(self.node), address, reason };
+        let next = match since.elapsed() < STABLE_AFTER {
+            true => self.down_state(options, address, failures, error),
+            false => ConnectionState::Idle,
         };
         self.state.send_if_modified(|state| {
-            // It may have been replaced.
-            let ours = matches!(state, State::Up(_, link) if link.wire.connection.stable_id() == connection.stable_id());
-            if ours {
+            // The connection may have been replaced.
+            let is_current = matches!(state, ConnectionState::Up(_, link) if link.conn.connection.stable_id() == connection.stable_id());
+            if is_current {
                 *state = next;
             }
-            ours
+            is_current
         });
     }
 
-    fn link_over(&self, dialler: &Dialler, connection: Connection) -> Arc<Link> {
-        let wire = Wire { connection, peer: Who::Node(self.node) };
-        Arc::new(Link::new(wire, dialler.shown, Arc::clone(&dialler.options), dialler.threads.clone()))
+    fn new_link(&self, dialler: &Dialler, connection: Connection) -> Arc<PeerLink> {
+        let conn = PeerConnection { connection, peer: PeerTarget::Node(self.node) };
+        Arc::new(PeerLink::new(
+            conn,
+            dialler.fingerprint,
+            Arc::clone(&dialler.options),
+            dialler.threads.clone(),
+        ))
     }
 
-    fn down(
+    fn down_state(
         &self,
         options: &PeerOptions,
         address: SocketAddr,
         failures: u32,
         error: TransportError,
-    ) -> State {
-        let pause = backoff(options, self.node, failures);
-        State::Down { address, until: Instant::now() + pause, failures: failures + 1, error }
+    ) -> ConnectionState {
+        let delay = backoff(options, self.node, failures);
+        ConnectionState::Down { address, until: Instant::now() + delay, failures: failures + 1, error }
     }
 
-    /// The current connection and its address; waits for a dial that is under way.
-    pub(crate) async fn in_use(&self) -> Option<(SocketAddr, Arc<Link>)> {
+    /// Returns the current connection and its address, after waiting for any dial in progress.
+    pub(crate) async fn current_link(&self) -> Option<(SocketAddr, Arc<PeerLink>)> {
         let mut state = self.state.subscribe();
         loop {
-            let now = state.borrow_and_update().clone();
-            match now {
-                State::Up(address, link) => return Some((address, link)),
-                State::Dialling(_) => state.changed().await.ok()?,
-                State::Idle | State::Down { .. } => return None,
+            let current = state.borrow_and_update().clone();
+            match current {
+                ConnectionState::Up(address, link) => return Some((address, link)),
+                ConnectionState::Dialling(_) => state.changed().await.ok()?,
+                ConnectionState::Idle | ConnectionState::Down { .. } => return None,
             }
         }
     }
 
-    /// What the far end has presented on the current connection, if there is one.
-    pub(crate) fn seen(&self) -> Option<Connection> {
+    /// Returns the current QUIC connection, if there is one.
+    pub(crate) fn connection(&self) -> Option<Connection> {
         match &*self.state.borrow() {
-            State::Up(_, link) => Some(link.wire.connection.clone()),
+            ConnectionState::Up(_, link) => Some(link.conn.connection.clone()),
             _ => None,
         }
     }
 
-    /// Replaces the current connection by a new one; its users finish on the old one. If no new connection
-    /// can be made for this long, the old one is closed anyway. Returns a future that runs until the new one
-    /// has ended, if there is one.
+    /// Replaces the current connection with a new one. Existing users finish on the old one. If no new
+    /// connection can be made within `retry_max`, the old one is closed anyway. On success, returns a future
+    /// that runs until the new connection ends.
     pub(crate) async fn replace(
         self: &Arc<Self>,
         dialler: &Dialler,
         address: SocketAddr,
-        old: &Arc<Link>,
-        patience: Duration,
+        old: &Arc<PeerLink>,
+        retry_max: Duration,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let (began, mut failures) = (Instant::now(), 0);
-        while old.wire.connection.close_reason().is_none() {
+        let (started, mut failures) = (Instant::now(), 0);
+        while old.conn.connection.close_reason().is_none() {
             match dialler.dial(address, Instant::now() + dialler.options.connect_max).await {
                 Ok(connection) => {
-                    let link = self.link_over(dialler, connection.clone());
+                    let link = self.new_link(dialler, connection.clone());
                     let replaced = self.state.send_if_modified(|state| {
-                        let ours = matches!(state, State::Up(_, now) if Arc::ptr_eq(now, old));
-                        if ours {
-                            *state = State::Up(address, link);
+                        let is_current =
+                            matches!(state, ConnectionState::Up(_, now) if Arc::ptr_eq(now, old));
+                        if is_current {
+                            *state = ConnectionState::Up(address, link);
                         }
-                        ours
+                        is_current
                     });
                     let (peer, options) = (Arc::clone(self), Arc::clone(&dialler.options));
                     return replaced
@@ -313,8 +336,8 @@ impl Peer {
                         node = %self.node, %address, reason,
                         "cannot replace peer connection yet"
                     );
-                    if began.elapsed() >= patience {
-                        old.wire
+                    if started.elapsed() >= retry_max {
+                        old.conn
                             .connection
                             .close(close_code::RETIRED, b"cannot open a replacement connection");
                         break;
@@ -329,7 +352,7 @@ impl Peer {
 }
 
 impl Dialler {
-    /// One try. The error is in words.
+    /// Makes one connection attempt. The error is a human-readable message.
     pub(crate) async fn dial(&self, address: SocketAddr, deadline: Instant) -> Result<Connection, String> {
         let connecting = self
             .endpoint
@@ -337,21 +360,21 @@ impl Dialler {
             .map_err(|error| error.to_string())?;
         match timeout_at(deadline.into(), connecting).await {
             Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => Err(refusal(&error).unwrap_or_else(|| error.to_string())),
+            Ok(Err(error)) => Err(rejection_reason(&error).unwrap_or_else(|| error.to_string())),
             Err(_) => Err("no response".to_owned()),
         }
     }
 }
 
-/// Doubles from the shortest pause to the longest, minus a part that differs by node and time.
+/// Returns an exponential backoff, reduced by a jitter that depends on the node and the attempt.
 fn backoff(options: &PeerOptions, node: NodeId, failures: u32) -> Duration {
-    let whole = options.backoff_min.saturating_mul(1 << failures.min(16)).min(options.backoff_max);
+    let delay = options.backoff_min.saturating_mul(1 << failures.min(16)).min(options.backoff_max);
     // splitmix64
     let mut mixed = options.jitter_seed ^ node.0 ^ u64::from(failures).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^= mixed >> 31;
-    whole - whole.mul_f64((mixed % 1000) as f64 / 3000.0)
+    delay - delay.mul_f64((mixed % 1000) as f64 / 3000.0)
 }
 
 #[cfg(test)]
@@ -359,24 +382,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_from_50_ms_to_2_s_and_differ_between_nodes() {
+    fn backoff_grows_with_jitter() {
         let options = PeerOptions::default();
-        let pauses: Vec<_> = (0..40).map(|failures| backoff(&options, NodeId(5), failures)).collect();
-        assert!(pauses[0] <= options.backoff_min && pauses[0] >= options.backoff_min * 2 / 3);
-        assert!(pauses[1] > options.backoff_min * 2 / 3 * 2 - Duration::from_millis(1));
-        assert!(pauses[39] <= options.backoff_max && pauses[39] >= options.backoff_max * 2 / 3);
-        assert_ne!(backoff(&options, NodeId(6), 9), pauses[9]);
-        assert_eq!(backoff(&options, NodeId(5), 9), pauses[9]);
+        let delays: Vec<_> = (0..40).map(|failures| backoff(&options, NodeId(5), failures)).collect();
+        assert!(delays[0] <= options.backoff_min && delays[0] >= options.backoff_min * 2 / 3);
+        assert!(delays[1] > options.backoff_min * 2 / 3 * 2 - Duration::from_millis(1));
+        assert!(delays[39] <= options.backoff_max && delays[39] >= options.backoff_max * 2 / 3);
+        assert_ne!(backoff(&options, NodeId(6), 9), delays[9]);
+        assert_eq!(backoff(&options, NodeId(5), 9), delays[9]);
     }
 
     #[tokio::test]
-    async fn who_has_waited_with_another_address_dials_no_more_for_it() {
-        let peer = Arc::new(Peer::new(NodeId(5), &PeerOptions::default()));
+    async fn waiting_caller_does_not_redial() {
+        let peer = Arc::new(RemotePeer::new(NodeId(5), &PeerOptions::default()));
         let soon = Instant::now() + Duration::from_millis(200);
-        let ask = |port: u16| peer.link(([127, 0, 0, 1], port).into(), soon, |_| Ok(()));
-        // The second may know better where the node is; from then on both wait for what comes of it.
-        let asked = futures::future::join_all([ask(1), ask(2), ask(2)]).await;
-        assert!(asked.iter().all(|ended| matches!(ended, Err(TransportError::Deadline { .. }))));
+        let connect = |port: u16| peer.link(([127, 0, 0, 1], port).into(), soon, |_| Ok(()));
+        // The second caller may have a newer address, so it dials. After that, all callers wait for that
+        // dial.
+        let results = futures::future::join_all([connect(1), connect(2), connect(2)]).await;
+        assert!(results.iter().all(|result| matches!(result, Err(TransportError::Deadline { .. }))));
         assert_eq!(peer.dials.load(Ordering::Relaxed), 2);
     }
 }

@@ -1,44 +1,45 @@
-//! PEM files as people save them: an editor may have put a mark first, two files may have been joined without a line between them, and a store of
-//! secrets may have made one line of all.
+//! Tolerant parsing of PEM files. An editor may have added a byte order mark, two files may have been
+//! concatenated without a newline, and a secret store may have joined all lines into one.
 
-/// Begins and ends the lines around each part.
+/// The delimiter around the labels of a PEM block.
 const DASHES: &str = "-----";
-/// Letters in a line of a part.
-const LINE: usize = 64;
+/// The line length of a PEM body.
+const LINE_CHARS: usize = 64;
 
-/// The parts of a PEM file, each written as the standard asks for; what stands between them is left out.
-pub fn tidied(file: &[u8]) -> Vec<u8> {
-    // All of it is ASCII: so what is left of UTF-16 without its zeros is the same text.
+/// Returns the blocks of a PEM file in standard form. Text between blocks is dropped.
+pub fn normalize(file: &[u8]) -> Vec<u8> {
+    // PEM is ASCII, so dropping the zero bytes from UTF-16 yields the same text.
     let text: String =
         file.iter().filter(|byte| byte.is_ascii() && **byte != 0).map(|byte| char::from(*byte)).collect();
-    let (mut parts, mut rest) = (String::new(), text.as_str());
-    while let Some((label, after)) = begun(rest) {
+    let (mut blocks, mut rest) = (String::new(), text.as_str());
+    while let Some((label, after)) = next_block(rest) {
         let end = format!("{DASHES}END {label}{DASHES}");
         let Some((body, next)) = after.split_once(&end) else { break };
         let body = body.replace("\\r", "").replace("\\n", "");
-        let letters: Vec<char> = body.chars().filter(|letter| !letter.is_whitespace()).collect();
-        parts.push_str(&format!("{DASHES}BEGIN {label}{DASHES}\n"));
-        for line in letters.chunks(LINE) {
-            parts.extend(line);
-            parts.push('\n');
+        let chars: Vec<char> = body.chars().filter(|character| !character.is_whitespace()).collect();
+        blocks.push_str(&format!("{DASHES}BEGIN {label}{DASHES}\n"));
+        for line in chars.chunks(LINE_CHARS) {
+            blocks.extend(line);
+            blocks.push('\n');
         }
-        parts.push_str(&format!("{end}\n"));
+        blocks.push_str(&format!("{end}\n"));
         rest = next;
     }
-    parts.into_bytes()
+    blocks.into_bytes()
 }
 
-/// The name of the next part, and what follows its first line.
-fn begun(text: &str) -> Option<(&str, &str)> {
+/// Returns the label of the next block, and the text after its first line.
+fn next_block(text: &str) -> Option<(&str, &str)> {
     let (_, text) = text.split_once("-----BEGIN ")?;
     text.split_once(DASHES)
 }
 
-/// What to do about a file in which nothing of a kind was found. It says nothing of what is in the file, which may be secret.
-pub fn missing(file: &[u8], kind: &str) -> String {
-    let tidied = tidied(file);
-    let text = String::from_utf8_lossy(&tidied);
-    match begun(&text) {
+/// Returns an error message for a file that has no block of the given kind. It never quotes the file's data,
+/// which may be secret.
+pub fn missing_block_message(file: &[u8], kind: &str) -> String {
+    let normalized = normalize(file);
+    let text = String::from_utf8_lossy(&normalized);
+    match next_block(&text) {
         Some((label, _)) if label.starts_with("ENCRYPTED") || text.contains("ENCRYPTED") => {
             "the file is encrypted; decrypt it with `openssl pkey -in FILE -out DECRYPTED`".to_owned()
         }
@@ -54,42 +55,42 @@ pub fn missing(file: &[u8], kind: &str) -> String {
 mod tests {
     use super::*;
 
-    const ONE: &str = "-----BEGIN CERTIFICATE-----\nAAAA\nBBB=\n-----END CERTIFICATE-----\n";
-    const TIDY: &str = "-----BEGIN CERTIFICATE-----\nAAAABBB=\n-----END CERTIFICATE-----\n";
+    const BLOCK: &str = "-----BEGIN CERTIFICATE-----\nAAAA\nBBB=\n-----END CERTIFICATE-----\n";
+    const NORMALIZED: &str = "-----BEGIN CERTIFICATE-----\nAAAABBB=\n-----END CERTIFICATE-----\n";
 
     fn read(file: &[u8]) -> String {
-        String::from_utf8(tidied(file)).unwrap()
+        String::from_utf8(normalize(file)).unwrap()
     }
 
     #[test]
-    fn a_part_is_the_same_however_it_was_saved() {
-        let marked = format!("\u{feff}{}", ONE.replace('\n', "\r\n"));
-        let utf_16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let one_line = ONE.replace('\n', " ");
-        let escaped = ONE.replace('\n', "\\n");
-        let indented = ONE.replace('\n', "\n    ");
-        for file in [ONE, &marked, &one_line, &escaped, &indented] {
-            assert_eq!(read(file.as_bytes()), TIDY, "{file}");
+    fn normalizes_encodings_and_whitespace() {
+        let with_bom = format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"));
+        let utf_16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let one_line = BLOCK.replace('\n', " ");
+        let escaped = BLOCK.replace('\n', "\\n");
+        let indented = BLOCK.replace('\n', "\n    ");
+        for file in [BLOCK, &with_bom, &one_line, &escaped, &indented] {
+            assert_eq!(read(file.as_bytes()), NORMALIZED, "{file}");
         }
-        assert_eq!(read(&utf_16), TIDY);
+        assert_eq!(read(&utf_16), NORMALIZED);
     }
 
     #[test]
-    fn no_part_is_lost_where_files_were_joined() {
+    fn concatenated_files_keep_all_blocks() {
         for between in ["", "\n", "\u{feff}", "text of people\n"] {
-            let joined = format!("{}{between}{ONE}", ONE.trim_end());
-            assert_eq!(read(joined.as_bytes()), format!("{TIDY}{TIDY}"), "{between:?}");
+            let joined = format!("{}{between}{BLOCK}", BLOCK.trim_end());
+            assert_eq!(read(joined.as_bytes()), format!("{NORMALIZED}{NORMALIZED}"), "{between:?}");
         }
     }
 
     #[test]
-    fn what_is_missing_is_said_without_what_is_there() {
+    fn error_message_omits_file_contents() {
         let key = "-----BEGIN PRIVATE KEY-----\nSECRET\n-----END PRIVATE KEY-----\n";
-        let told = missing(key.as_bytes(), "certificate");
-        assert_eq!(told, "expected a certificate, found a private key");
-        let told = missing(&key.as_bytes()[..40], "private key");
-        assert!(told.contains("BEGIN PRIVATE KEY") && !told.contains("SECRET"), "{told}");
+        let message = missing_block_message(key.as_bytes(), "certificate");
+        assert_eq!(message, "expected a certificate, found a private key");
+        let message = missing_block_message(&key.as_bytes()[..40], "private key");
+        assert!(message.contains("BEGIN PRIVATE KEY") && !message.contains("SECRET"), "{message}");
         let encrypted = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
-        assert!(missing(encrypted.as_bytes(), "private key").contains("openssl pkey"));
+        assert!(missing_block_message(encrypted.as_bytes(), "private key").contains("openssl pkey"));
     }
 }

@@ -1,4 +1,4 @@
-//! How QUIC is set up: the endpoint, and the connections at both ends.
+//! QUIC configuration for the endpoint and for both ends of a connection.
 
 use std::io;
 use std::net::UdpSocket;
@@ -14,18 +14,18 @@ use quinn::{
 use quinn_proto::HashedConnectionIdGenerator;
 
 use crate::options::PeerOptions;
-use crate::threads::Threads;
+use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
-use crate::udp::Udp;
+use crate::udp::MigratingUdpSocket;
 
-/// Streams that a peer may have open towards us: its shared ones, large bodies, and tunnels.
+/// The number of streams that a peer may have open to this node: shared streams, large bodies and tunnels.
 const STREAMS_MAX: u32 = 128 + TUNNELS_MAX as u32;
-/// Packets that a peer may receive before it must acknowledge them: its replies usually carry the
-/// acknowledgement, and a separate one costs as much as any packet.
+/// The number of packets that a peer may receive before it must acknowledge them. Replies usually carry the
+/// acknowledgement, and a separate one costs as much as any other packet.
 const UNACKNOWLEDGED_MAX: u32 = 16;
 
-/// Connection identifiers, and the right to say that a connection is gone, derive from a secret that outlives
-/// the process. So peers of a restarted node learn at once that they have to dial again.
+/// Returns the endpoint configuration. Connection IDs and stateless reset tokens are derived from a secret
+/// that survives restarts, so the peers of a restarted node learn immediately that they must reconnect.
 pub(crate) fn endpoint_config(secret: [u8; 32]) -> EndpointConfig {
     let mut config = EndpointConfig::new(Arc::new(ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &secret)));
     let [a, b, c, d, e, f, g, h, ..] = secret;
@@ -34,19 +34,19 @@ pub(crate) fn endpoint_config(secret: [u8; 32]) -> EndpointConfig {
     config
 }
 
-/// For connections that this node dials; it is the dialling side that keeps them alive.
+/// Returns the configuration for outgoing connections. The dialling side sends the keep-alives.
 pub(crate) fn client_config(crypto: QuicClientConfig, options: &PeerOptions) -> ClientConfig {
     let mut config = ClientConfig::new(Arc::new(crypto));
     let mut transport = transport_config(options);
-    // The dialling side also opens every stream. Requests of the far end arrive over the connection that it
-    // has dialled.
+    // The dialling side also opens every stream. The peer's requests arrive over the connection that it
+    // dialled.
     transport.max_concurrent_bidi_streams(VarInt::from_u32(0));
     transport.keep_alive_interval(Some(options.keep_alive));
     config.transport_config(Arc::new(transport));
     config
 }
 
-/// For connections that peers dial.
+/// Returns the configuration for incoming connections.
 pub(crate) fn server_config(crypto: QuicServerConfig, options: &PeerOptions) -> ServerConfig {
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
     config.transport_config(Arc::new(transport_config(options)));
@@ -67,19 +67,19 @@ fn transport_config(options: &PeerOptions) -> TransportConfig {
     config
 }
 
-/// QUIC's tasks are shared ones.
-impl Runtime for Threads {
+/// Runs QUIC's tasks as shared tasks.
+impl Runtime for NodeThreads {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
-        let _entered = self.own().enter();
+        let _entered = self.cluster().enter();
         TokioRuntime.new_timer(at)
     }
 
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        // It ends with its connection, or its endpoint.
-        drop(self.own().spawn(self.share(task)));
+        // The task ends with its connection or endpoint.
+        drop(self.cluster().spawn(self.share(task)));
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        Ok(Arc::new(Udp::new(socket)?))
+        Ok(Arc::new(MigratingUdpSocket::new(socket)?))
     }
 }

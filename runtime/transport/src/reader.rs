@@ -1,98 +1,110 @@
-//! Frames out of a QUIC stream.
+//! Reads frames from a QUIC stream.
 
 use bytes::Bytes;
 use quinn::{ReadError, RecvStream};
 
-use crate::class::Class;
-use crate::frame::{Decoder, FrameError, FrameHead, STREAM_HEAD_BYTES, Use, decode_stream_head};
+use crate::class::TrafficClass;
+use crate::frame::{
+    FrameDecoder, FrameError, FrameHeader, STREAM_HEADER_BYTES, StreamType, decode_stream_header,
+};
 
-/// Pieces taken from the stream at a time. Each is about one packet, and all of them need only one lock of
-/// the connection.
-const PIECES_MAX: usize = 32;
+/// The number of chunks read from the stream at a time. Each is about one packet, and reading them together
+/// takes the connection's lock only once.
+const CHUNKS_MAX: usize = 32;
 
-/// Why no more frames come.
+/// An error from reading a frame.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReadFailure {
+pub(crate) enum FrameReadError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
     Stream(#[from] ReadError),
-    /// The far end stopped in the middle of a frame.
+    /// The peer ended the stream in the middle of a frame.
     #[error("the stream ended in the middle of a frame")]
-    CutOff,
+    Truncated,
 }
 
 pub(crate) struct FrameReader {
     stream: RecvStream,
-    decoder: Decoder,
+    decoder: FrameDecoder,
 }
 
 impl FrameReader {
     pub(crate) fn new(stream: RecvStream, body_bytes_max: usize) -> FrameReader {
-        FrameReader { stream, decoder: Decoder::new(body_bytes_max) }
+        FrameReader { stream, decoder: FrameDecoder::new(body_bytes_max) }
     }
 
-    /// The next frame; none when the stream has ended between frames.
+    /// Reads the next frame. Returns `None` if the stream ends between frames.
     ///
     /// # Cancel safety
-    /// Safe: what was read stays.
-    pub(crate) async fn frame(&mut self) -> Result<Option<(FrameHead, Bytes)>, ReadFailure> {
+    /// Cancel safe, because bytes already read stay buffered.
+    pub(crate) async fn frame(&mut self) -> Result<Option<(FrameHeader, Bytes)>, FrameReadError> {
         loop {
             if let Some(frame) = self.decoder.frame()? {
                 return Ok(Some(frame));
             }
             if !self.fill().await? {
-                return if self.decoder.is_between_frames() { Ok(None) } else { Err(ReadFailure::CutOff) };
+                return if self.decoder.is_between_frames() {
+                    Ok(None)
+                } else {
+                    Err(FrameReadError::Truncated)
+                };
             }
         }
     }
 
-    /// The next frame, if all of it is here already.
-    pub(crate) fn frame_at_hand(&mut self) -> Result<Option<(FrameHead, Bytes)>, FrameError> {
+    /// Returns the next frame if it is already fully buffered.
+    pub(crate) fn buffered_frame(&mut self) -> Result<Option<(FrameHeader, Bytes)>, FrameError> {
         self.decoder.frame()
     }
 
-    /// The head of the next frame, before its body.
-    pub(crate) async fn head(&mut self) -> Result<Option<FrameHead>, ReadFailure> {
+    /// Reads the header of the next frame, without its body.
+    pub(crate) async fn header(&mut self) -> Result<Option<FrameHeader>, FrameReadError> {
         loop {
-            if let Some(head) = self.decoder.head()? {
-                return Ok(Some(head));
+            if let Some(header) = self.decoder.header()? {
+                return Ok(Some(header));
             }
             if !self.fill().await? {
-                return if self.decoder.is_between_frames() { Ok(None) } else { Err(ReadFailure::CutOff) };
+                return if self.decoder.is_between_frames() {
+                    Ok(None)
+                } else {
+                    Err(FrameReadError::Truncated)
+                };
             }
         }
     }
 
-    /// The body that belongs to the head read before.
-    pub(crate) async fn body(&mut self) -> Result<Bytes, ReadFailure> {
+    /// Reads the body for the last header read.
+    pub(crate) async fn body(&mut self) -> Result<Bytes, FrameReadError> {
         loop {
             if let Some(body) = self.decoder.body() {
                 return Ok(body);
             }
             if !self.fill().await? {
-                return Err(ReadFailure::CutOff);
+                return Err(FrameReadError::Truncated);
             }
         }
     }
 
-    /// Waits for more of the stream; false at its end.
+    /// Waits for more data. Returns false at the end of the stream.
     async fn fill(&mut self) -> Result<bool, ReadError> {
-        let mut pieces = [const { Bytes::new() }; PIECES_MAX];
-        let Some(count) = self.stream.read_chunks(&mut pieces).await? else { return Ok(false) };
-        for piece in pieces.into_iter().take(count) {
-            self.decoder.push(piece);
+        let mut chunks = [const { Bytes::new() }; CHUNKS_MAX];
+        let Some(count) = self.stream.read_chunks(&mut chunks).await? else { return Ok(false) };
+        for chunk in chunks.into_iter().take(count) {
+            self.decoder.push(chunk);
         }
         Ok(true)
     }
 }
 
-/// Reads the head of a stream that a peer has opened.
-pub(crate) async fn read_stream_head(stream: &mut RecvStream) -> Result<(Class, Use), ReadFailure> {
-    let mut head = [0; STREAM_HEAD_BYTES];
-    match stream.read_exact(&mut head).await {
-        Ok(()) => Ok(decode_stream_head(head)?),
-        Err(quinn::ReadExactError::FinishedEarly(_)) => Err(ReadFailure::CutOff),
+/// Reads the header of a stream that a peer has opened.
+pub(crate) async fn read_stream_header(
+    stream: &mut RecvStream,
+) -> Result<(TrafficClass, StreamType), FrameReadError> {
+    let mut header = [0; STREAM_HEADER_BYTES];
+    match stream.read_exact(&mut header).await {
+        Ok(()) => Ok(decode_stream_header(header)?),
+        Err(quinn::ReadExactError::FinishedEarly(_)) => Err(FrameReadError::Truncated),
         Err(quinn::ReadExactError::ReadError(error)) => Err(error.into()),
     }
 }

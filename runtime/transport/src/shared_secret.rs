@@ -1,8 +1,8 @@
-//! What machines that share a secret have in common before there is a cluster: an authority that each of them
-//! makes from the secret, so that they know each other.
+//! Authentication before a cluster exists. Each machine derives the same CA from a shared secret, so that the
+//! machines can recognize each other.
 //!
-//! Everything here follows from the secret alone. The authority's certificate is shown to whoever asks for it
-//! by name, and the name is visible on the way, so the secret must be one that nobody can guess.
+//! Everything here is derived from the secret alone. The CA's certificate is presented to anyone who requests
+//! it by name, and the name is visible on the network, so the secret must be unguessable.
 
 use rcgen::KeyPair;
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -13,53 +13,47 @@ use crate::ca::{ClusterCa, IdentityError};
 use crate::identity::{NodeIdentity, NodeKey};
 use crate::token::JoinToken;
 
-/// The fewest letters of a secret: 128 random bits as hexadecimal digits have as many.
-pub const SECRET_LETTERS_MIN: usize = 32;
+/// The minimum length of a secret, which is that of 128 random bits in hexadecimal.
+pub const SECRET_CHARS_MIN: usize = 32;
 
-/// An Ed25519 key in PKCS #8, without its 32 bytes (RFC 8410).
+/// The PKCS #8 prefix of an Ed25519 key, which the 32 key bytes follow (RFC 8410).
 const ED25519_PKCS8: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-/// What follows from a secret.
+/// The CA and join token derived from a shared secret.
 pub struct SharedSecret {
     ca: ClusterCa,
     token: JoinToken,
 }
 
 impl SharedSecret {
-    /// Derives everything from the secret.
-    ///
-    /// # Errors
-    /// When the key cannot be used.
-    pub fn of(secret: &str) -> Result<SharedSecret, IdentityError> {
-        let derive = |what: &str| -> [u8; 32] {
+    /// Derives the CA and join token from the secret.
+    pub fn derive(secret: &str) -> Result<SharedSecret, IdentityError> {
+        let derive = |label: &str| -> [u8; 32] {
             let mut hash = Sha256::new();
-            hash.update(format!("shardloom common ground: {what}\0"));
+            hash.update(format!("shardloom common ground: {label}\0"));
             hash.update(secret);
             hash.finalize().into()
         };
         let pkcs8 = [&ED25519_PKCS8[..], &derive("key")[..]].concat();
         let key = KeyPair::try_from(&PrivatePkcs8KeyDer::from(pkcs8)).map_err(IdentityError::Key)?;
-        let (name, shown) = (derive("name"), derive("shown"));
+        let (name, token_secret) = (derive("name"), derive("shown"));
         let (mut cluster, mut secret) = ([0; 8], [0; 16]);
         cluster.copy_from_slice(&name[..8]);
-        secret.copy_from_slice(&shown[..16]);
-        let ca = ClusterCa::of_key(ClusterId(u64::from_be_bytes(cluster)), key)?;
-        let token = JoinToken::of_secret(ca.cluster(), ca.pin(), secret);
+        secret.copy_from_slice(&token_secret[..16]);
+        let ca = ClusterCa::from_key(ClusterId(u64::from_be_bytes(cluster)), key)?;
+        let token = JoinToken::from_secret(ca.cluster(), ca.pin(), secret);
         Ok(SharedSecret { ca, token })
     }
 
-    /// With this, any machine that has the secret can be asked, and nobody else.
+    /// Returns a token that is valid for exactly the machines that have the secret.
     pub fn token(&self) -> &JoinToken {
         &self.token
     }
 
-    /// What a node shows to those who have the secret.
-    ///
-    /// # Errors
-    /// When the key cannot sign.
+    /// Returns the identity that a node presents to machines that have the secret.
     pub fn identity(&self, node: NodeId, key: &NodeKey) -> Result<NodeIdentity, IdentityError> {
-        NodeIdentity::assemble(key, self.ca.sign(node, &key.request()?)?)
+        NodeIdentity::new(key, self.ca.sign(node, &key.signing_request()?)?)
     }
 }
 
@@ -77,15 +71,16 @@ mod tests {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn each_machine_makes_the_same_of_a_secret_and_something_else_of_another() {
-        let [one, same] = [SECRET, SECRET].map(|secret| SharedSecret::of(secret).unwrap());
-        assert_eq!(one.token(), same.token());
-        // The same in every build: machines of two releases may found a cluster.
+    fn derivation_is_deterministic_and_secret_dependent() {
+        let [first, same] = [SECRET, SECRET].map(|secret| SharedSecret::derive(secret).unwrap());
+        assert_eq!(first.token(), same.token());
+        // This must be stable across builds, because machines on two releases may bootstrap a cluster
+        // together.
         let pinned = "slt1-udosua45hq3rdmjz7m7gckvidazytk63q54fugo5tktlqik227o2mr2biwgntd5xeye22xhwet4dzizmac25qcwbgnocvrje";
-        assert_eq!(one.token().to_string(), pinned);
-        let other = SharedSecret::of(&SECRET.replace('0', "1")).unwrap();
-        assert_ne!(one.token().cluster(), other.token().cluster());
-        assert_ne!(one.token().ca_pin(), other.token().ca_pin());
-        assert_ne!(one.token().secret(), other.token().secret());
+        assert_eq!(first.token().to_string(), pinned);
+        let other = SharedSecret::derive(&SECRET.replace('0', "1")).unwrap();
+        assert_ne!(first.token().cluster(), other.token().cluster());
+        assert_ne!(first.token().ca_pin(), other.token().ca_pin());
+        assert_ne!(first.token().secret(), other.token().secret());
     }
 }

@@ -1,5 +1,5 @@
-//! The UDP socket, with a switch that cuts the connection to an address. Tests and drills use it for
-//! partitions: it is below QUIC, so everything above behaves as in a real partition.
+//! A UDP socket that can drop the traffic of chosen addresses. Tests and failpoints use it to simulate
+//! partitions. It sits below QUIC, so everything above behaves as in a real partition.
 
 use std::collections::HashSet;
 use std::io::{self, IoSliceMut};
@@ -14,98 +14,98 @@ use quinn::{AsyncUdpSocket, UdpPoller};
 use rustix::net::sockopt;
 use tokio::sync::oneshot;
 
-/// Bytes that wait in the socket, each way: what several peers send at once, of which each may send an entry of a log. The
-/// system's own bound, of 208 KiB, is less than one entry; what does not fit is lost, and sent again tens of milliseconds
-/// later.
-const WAITING_BYTES: usize = 4 << 20;
+/// The size of the socket's send and receive buffers. It must hold a burst from several peers, each of which
+/// may send a log entry. The system default of 208 KiB is less than one entry. Packets that do not fit are
+/// dropped, and resent tens of milliseconds later.
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
-/// Has the system keep packets that come faster than they are read, as many as it allows.
-pub(crate) fn hold_bursts(socket: &UdpSocket) {
-    // Beyond `net.core.rmem_max` only root may go.
-    if sockopt::set_socket_recv_buffer_size_force(socket, WAITING_BYTES).is_err() {
-        let _ = sockopt::set_socket_recv_buffer_size(socket, WAITING_BYTES);
+/// Enlarges the socket's buffers as far as the system allows, so that they absorb bursts.
+pub(crate) fn enlarge_buffers(socket: &UdpSocket) {
+    // Only root may exceed `net.core.rmem_max`.
+    if sockopt::set_socket_recv_buffer_size_force(socket, SOCKET_BUFFER_BYTES).is_err() {
+        let _ = sockopt::set_socket_recv_buffer_size(socket, SOCKET_BUFFER_BYTES);
     }
-    let _ = sockopt::set_socket_send_buffer_size(socket, WAITING_BYTES);
+    let _ = sockopt::set_socket_send_buffer_size(socket, SOCKET_BUFFER_BYTES);
 }
 
-/// Which addresses are cut off.
+/// The simulated network partitions.
 #[derive(Debug, Default)]
-pub(crate) struct Cuts {
-    /// False is by far the most common case, and costs one load per packet.
+pub(crate) struct Partitions {
+    /// Whether there is any partition. The common case of none costs one atomic load per packet.
     any: AtomicBool,
-    cut: RwLock<Cut>,
+    blocked: RwLock<BlockedAddresses>,
 }
 
 #[derive(Debug, Default)]
-struct Cut {
+struct BlockedAddresses {
     all: bool,
     addresses: HashSet<SocketAddr>,
 }
 
-impl Cuts {
-    pub(crate) fn cut(&self, address: SocketAddr) {
-        self.change(|cut| {
-            cut.addresses.insert(address);
+impl Partitions {
+    pub(crate) fn partition(&self, address: SocketAddr) {
+        self.update(|blocked| {
+            blocked.addresses.insert(address);
         });
     }
 
     pub(crate) fn heal(&self, address: SocketAddr) {
-        self.change(|cut| {
-            cut.addresses.remove(&address);
+        self.update(|blocked| {
+            blocked.addresses.remove(&address);
         });
     }
 
-    pub(crate) fn cut_all(&self) {
-        self.change(|cut| cut.all = true);
+    pub(crate) fn partition_all(&self) {
+        self.update(|blocked| blocked.all = true);
     }
 
     pub(crate) fn heal_all(&self) {
-        self.change(|cut| *cut = Cut::default());
+        self.update(|blocked| *blocked = BlockedAddresses::default());
     }
 
-    fn change(&self, change: impl FnOnce(&mut Cut)) {
-        let mut cut = self.cut.write().unwrap_or_else(PoisonError::into_inner);
-        change(&mut cut);
-        self.any.store(cut.all || !cut.addresses.is_empty(), Ordering::Release);
+    fn update(&self, change: impl FnOnce(&mut BlockedAddresses)) {
+        let mut blocked = self.blocked.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut blocked);
+        self.any.store(blocked.all || !blocked.addresses.is_empty(), Ordering::Release);
     }
 
-    fn is_cut(&self, address: SocketAddr) -> bool {
+    fn is_blocked(&self, address: SocketAddr) -> bool {
         if !self.any.load(Ordering::Acquire) {
             return false;
         }
-        let cut = self.cut.read().unwrap_or_else(PoisonError::into_inner);
-        cut.all || cut.addresses.contains(&address)
+        let blocked = self.blocked.read().unwrap_or_else(PoisonError::into_inner);
+        blocked.all || blocked.addresses.contains(&address)
     }
 }
 
-/// What has gone through a socket so far, in bytes of UDP payload.
+/// The bytes of UDP payload that a socket has sent and received.
 #[derive(Debug, Default)]
-pub(crate) struct Passed {
+pub(crate) struct TrafficCounters {
     pub(crate) sent: AtomicU64,
     pub(crate) received: AtomicU64,
 }
 
-/// A UDP socket that counts bytes, and drops packets from and to addresses that are cut off.
+/// A UDP socket that counts bytes, and drops packets to and from partitioned addresses.
 #[derive(Debug)]
-pub(crate) struct Socket {
+pub(crate) struct InstrumentedSocket {
     pub(crate) inner: Arc<dyn AsyncUdpSocket>,
-    pub(crate) cuts: Arc<Cuts>,
-    pub(crate) passed: Arc<Passed>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) counters: Arc<TrafficCounters>,
     /// Dropped with the socket, so that closing can wait until the port is free.
     pub(crate) _open: oneshot::Sender<()>,
 }
 
-impl AsyncUdpSocket for Socket {
+impl AsyncUdpSocket for InstrumentedSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
         Arc::clone(&self.inner).create_io_poller()
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        if self.cuts.is_cut(transmit.destination) {
+        if self.partitions.is_blocked(transmit.destination) {
             return Ok(());
         }
         self.inner.try_send(transmit)?;
-        self.passed.sent.fetch_add(transmit.contents.len() as u64, Ordering::Relaxed);
+        self.counters.sent.fetch_add(transmit.contents.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 
@@ -118,8 +118,8 @@ impl AsyncUdpSocket for Socket {
         let received = self.inner.poll_recv(context, buffers, meta);
         if let Poll::Ready(Ok(count)) = &received {
             for meta in &mut meta[..*count] {
-                self.passed.received.fetch_add(meta.len as u64, Ordering::Relaxed);
-                if self.cuts.is_cut(meta.addr) {
+                self.counters.received.fetch_add(meta.len as u64, Ordering::Relaxed);
+                if self.partitions.is_blocked(meta.addr) {
                     // The endpoint ignores an empty datagram.
                     meta.len = 0;
                 }

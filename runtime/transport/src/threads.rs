@@ -1,12 +1,12 @@
-//! Which thread does the work between nodes.
+//! Decides which threads run the transport's tasks.
 //!
-//! A node has threads of its own for the cluster, so that it is heard however busy its calls are. But a write
-//! passes a dozen tasks, and to wake another thread costs more than most of them do. So these tasks are *shared*:
-//! one that is woken on a thread of the cluster runs there, and one that is woken anywhere else runs on a thread
-//! of the calls. Whatever these have left waiting, the cluster's threads take over after [`TAKE_OVER_EVERY`], with
-//! all that follows from it.
+//! A node has dedicated cluster threads, so that it stays responsive to its peers however busy its calls are.
+//! But a write passes through a dozen tasks, and waking another thread costs more than running most of them.
+//! So these tasks are *shared*: a task woken on a cluster thread runs there, and a task woken anywhere else
+//! runs on a call thread. After [`TAKEOVER_INTERVAL`], the cluster threads take over any tasks that the call
+//! threads have left waiting, along with the tasks that those wake.
 //!
-//! A shared task is one future behind a lock, and two tasks of tokio that poll it: one on each kind of thread.
+//! A shared task is one future behind a lock, polled by two tokio tasks, one on each kind of thread.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -19,223 +19,228 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, poll_fn};
 use futures::task::AtomicWaker;
-use shardloom_threads::{CallThreads, follow};
+use shardloom_threads::{CallThreads, run_on_call_threads};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::class::Class;
+use crate::class::TrafficClass;
 
-/// The longest that a shared task, or a packet, waits for a thread of the calls. A heartbeat meets this wait once
-/// on each node, and is sent every 100 ms.
-pub(crate) const TAKE_OVER_EVERY: Duration = Duration::from_millis(10);
+/// The longest that a shared task or a packet waits for a call thread. A heartbeat, sent every 100 ms, incurs
+/// this wait once on each node.
+pub(crate) const TAKEOVER_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
-    /// Whether this is a thread of the cluster.
-    static IS_OWN: Cell<bool> = const { Cell::new(false) };
+    /// Whether this is a cluster thread.
+    static IS_CLUSTER_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The threads of one node. A clone is the same.
+/// A handle to a node's cluster threads and call threads. Clones refer to the same threads.
 #[derive(Clone, Debug)]
-pub struct Threads(Arc<Inner>);
+pub struct NodeThreads(Arc<NodeThreadsInner>);
 
 #[derive(Debug)]
-struct Inner {
-    own: Handle,
-    /// Until it is set, everything runs on the cluster's threads.
+struct NodeThreadsInner {
+    cluster: Handle,
+    /// Until this is set, everything runs on the cluster threads.
     calls: OnceLock<CallThreads>,
-    shared: Mutex<Vec<Weak<Wakers>>>,
+    shared: Mutex<Vec<Weak<SharedWakers>>>,
 }
 
-impl Threads {
-    /// `own` are the cluster's threads.
-    pub(crate) fn new(own: Handle) -> Threads {
-        Threads(Arc::new(Inner { own, calls: OnceLock::new(), shared: Mutex::default() }))
+impl NodeThreads {
+    pub(crate) fn new(cluster: Handle) -> NodeThreads {
+        NodeThreads(Arc::new(NodeThreadsInner { cluster, calls: OnceLock::new(), shared: Mutex::default() }))
     }
 
-    /// The cluster's threads.
-    pub(crate) fn own(&self) -> &Handle {
-        &self.0.own
+    /// Returns the cluster threads.
+    pub(crate) fn cluster(&self) -> &Handle {
+        &self.0.cluster
     }
 
-    /// The threads that calls run on at the moment, once they are known.
+    /// Returns the active call threads, once they are set.
     pub(crate) fn calls(&self) -> Option<&Handle> {
-        self.0.calls.get().map(CallThreads::in_use)
+        self.0.calls.get().map(CallThreads::active)
     }
 
-    /// Says whether they were unknown before. From then on [`Threads::take_over`] is due.
+    /// Sets the call threads, and returns false if they were already set. From then on,
+    /// [`NodeThreads::take_over`] must be called periodically.
     pub(crate) fn set_calls(&self, calls: CallThreads) -> bool {
         self.0.calls.set(calls).is_ok()
     }
 
-    /// Starts a shared task, which is to be brief in each poll. Its timers, and the tasks that it starts, belong to the
-    /// cluster's threads wherever it runs.
+    /// Spawns a shared task, which must keep each poll short. Its timers and the tasks that it spawns belong
+    /// to the cluster threads, wherever it runs.
     pub fn spawn_shared<T: Send + 'static>(
         &self,
         tasks: &mut JoinSet<T>,
         task: impl Future<Output = T> + Send + 'static,
     ) {
-        tasks.spawn_on(self.share(task), self.own());
+        tasks.spawn_on(self.share(task), self.cluster());
     }
 
-    /// Starts a task that carries messages of this class: a shared one, if calls wait for them.
+    /// Spawns a task that carries messages of `class`. The task is shared if calls wait for such messages.
     pub fn spawn_for(
         &self,
-        class: Class,
+        class: TrafficClass,
         tasks: &mut JoinSet<()>,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        tasks.spawn_on(self.run_for(class, task), self.own());
+        tasks.spawn_on(self.run_for(class, task), self.cluster());
     }
 
-    /// The same as a future, which is to be polled on the cluster's threads.
+    /// Like `spawn_for`, but returns a future, which must be polled on the cluster threads.
     pub(crate) fn run_for<T: Send + 'static>(
         &self,
-        class: Class,
+        class: TrafficClass,
         task: impl Future<Output = T> + Send + 'static,
     ) -> BoxFuture<'static, T> {
         match class {
-            Class::Appends | Class::Requests => self.share(task).boxed(),
-            Class::Control | Class::Bulk | Class::Join => task.boxed(),
+            TrafficClass::Appends | TrafficClass::Requests => self.share(task).boxed(),
+            TrafficClass::Control | TrafficClass::Bulk | TrafficClass::Join => task.boxed(),
         }
     }
 
-    /// The side of a shared task that is to be polled on the cluster's threads.
+    /// Turns `task` into a shared task, and returns the side that must be polled on the cluster threads.
     ///
     /// # Cancel safety
-    /// `task` is dropped with it, before the drop returns.
+    /// Dropping the future drops `task` before it returns.
     pub(crate) fn share<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         task: F,
     ) -> impl Future<Output = T> + Send + 'static + use<T, F> {
-        let wakers = Arc::new(Wakers { is_due: AtomicBool::new(true), ..Wakers::default() });
+        let wakers = Arc::new(SharedWakers { is_woken: AtomicBool::new(true), ..SharedWakers::default() });
         let mut shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
         shared.retain(|wakers| wakers.strong_count() > 0);
         shared.push(Arc::downgrade(&wakers));
-        let stage = Mutex::new(Stage::Running(AssertUnwindSafe(task).catch_unwind().boxed()));
-        let task = Arc::new(Task { waker: Waker::from(Arc::clone(&wakers)), wakers, stage });
-        OwnSide { task, threads: self.clone(), call_side: JoinSet::new() }
+        let stage = Mutex::new(TaskStage::Running(AssertUnwindSafe(task).catch_unwind().boxed()));
+        let task = Arc::new(SharedTask { waker: Waker::from(Arc::clone(&wakers)), wakers, stage });
+        ClusterSide { task, threads: self.clone(), call_side: JoinSet::new() }
     }
 
-    /// Has the cluster's threads run the tasks that wait. To be called on one of them.
+    /// Wakes all waiting shared tasks on the cluster threads. Must be called on a cluster thread.
     pub(crate) fn take_over(&self) {
-        IS_OWN.set(true);
+        IS_CLUSTER_THREAD.set(true);
         let shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
         for wakers in shared.iter().filter_map(Weak::upgrade) {
-            if wakers.is_due.load(Ordering::SeqCst) {
-                wakers.own_side.wake();
+            if wakers.is_woken.load(Ordering::SeqCst) {
+                wakers.cluster_side.wake();
             }
         }
     }
 }
 
-/// Wakes one of the two sides of a shared task.
+/// The wakers of the two sides of a shared task.
 #[derive(Debug, Default)]
-struct Wakers {
-    /// Whether the task was woken since its last poll began.
-    is_due: AtomicBool,
-    own_side: AtomicWaker,
+struct SharedWakers {
+    /// Whether the task has been woken since its last poll started.
+    is_woken: AtomicBool,
+    cluster_side: AtomicWaker,
     call_side: AtomicWaker,
-    /// Whether the threads of calls have polled their side yet.
+    /// Whether the call threads have polled their side yet.
     has_call_side: AtomicBool,
 }
 
-impl Wake for Wakers {
+impl Wake for SharedWakers {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.is_due.store(true, Ordering::SeqCst);
-        if IS_OWN.get() || !self.has_call_side.load(Ordering::Relaxed) {
-            self.own_side.wake();
+        self.is_woken.store(true, Ordering::SeqCst);
+        if IS_CLUSTER_THREAD.get() || !self.has_call_side.load(Ordering::Relaxed) {
+            self.cluster_side.wake();
         } else {
             self.call_side.wake();
         }
     }
 }
 
-struct Task<T> {
-    wakers: Arc<Wakers>,
-    /// The same, as the future gets it.
+struct SharedTask<T> {
+    wakers: Arc<SharedWakers>,
+    /// `wakers` as a `Waker`, for polling the future.
     waker: Waker,
-    stage: Mutex<Stage<T>>,
+    stage: Mutex<TaskStage<T>>,
 }
 
-enum Stage<T> {
+enum TaskStage<T> {
     Running(BoxFuture<'static, std::thread::Result<T>>),
-    /// With its result or its panic, which the cluster's side passes on.
-    Ended(std::thread::Result<T>),
-    Gone,
+    /// The task's result or panic, which the cluster side propagates.
+    Finished(std::thread::Result<T>),
+    Consumed,
 }
 
-impl<T> Task<T> {
-    /// Polls the future if it is due, unless the other side does so just now. Says whether it has ended.
+impl<T> SharedTask<T> {
+    /// Polls the future if it has been woken, unless the other side is polling it. Returns whether it has
+    /// finished.
     fn poll(&self) -> bool {
-        // With the one below: either the lock is found free here, or its holder finds the task due.
+        // Pairs with the fence below: either this thread finds the lock free, or its holder sees that the
+        // task was woken.
         fence(Ordering::SeqCst);
         let Ok(mut stage) = self.stage.try_lock() else { return false };
-        if let Stage::Running(future) = &mut *stage
-            && self.wakers.is_due.swap(false, Ordering::SeqCst)
-            && let Poll::Ready(ended) = future.as_mut().poll(&mut Context::from_waker(&self.waker))
+        if let TaskStage::Running(future) = &mut *stage
+            && self.wakers.is_woken.swap(false, Ordering::SeqCst)
+            && let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(&self.waker))
         {
-            *stage = Stage::Ended(ended);
+            *stage = TaskStage::Finished(result);
         }
-        let has_ended = !matches!(*stage, Stage::Running(_));
+        let is_finished = !matches!(*stage, TaskStage::Running(_));
         drop(stage);
         fence(Ordering::SeqCst);
-        if !has_ended && self.wakers.is_due.load(Ordering::SeqCst) {
+        if !is_finished && self.wakers.is_woken.load(Ordering::SeqCst) {
             self.waker.wake_by_ref();
         }
-        has_ended
+        is_finished
     }
 
-    /// Waits for a poll that is under way.
-    fn take(&self) -> Stage<T> {
-        std::mem::replace(&mut self.stage.lock().unwrap_or_else(PoisonError::into_inner), Stage::Gone)
+    /// Takes the task's stage, after waiting for any poll in progress.
+    fn take(&self) -> TaskStage<T> {
+        std::mem::replace(&mut self.stage.lock().unwrap_or_else(PoisonError::into_inner), TaskStage::Consumed)
     }
 
-    /// Polls the future on the threads of calls, until it has ended.
-    async fn run_call_side(self: Arc<Self>, own: Handle) {
+    /// Polls the future on the call threads until it finishes.
+    async fn run_call_side(self: Arc<Self>, cluster: Handle) {
         poll_fn(|context| {
             self.wakers.call_side.register(context.waker());
             self.wakers.has_call_side.store(true, Ordering::Relaxed);
-            let _entered = own.enter();
+            let _entered = cluster.enter();
             if self.poll() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
-        self.wakers.own_side.wake();
+        self.wakers.cluster_side.wake();
     }
 }
 
-/// The side that owns the task.
-struct OwnSide<T> {
-    task: Arc<Task<T>>,
-    threads: Threads,
+/// The cluster threads' side of a shared task, which owns the task.
+struct ClusterSide<T> {
+    task: Arc<SharedTask<T>>,
+    threads: NodeThreads,
     call_side: JoinSet<()>,
 }
 
-impl<T: Send + 'static> Future for OwnSide<T> {
+impl<T: Send + 'static> Future for ClusterSide<T> {
     type Output = T;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        let OwnSide { task, threads, call_side } = self.get_mut();
-        IS_OWN.set(true);
-        task.wakers.own_side.register(context.waker());
+        let ClusterSide { task, threads, call_side } = self.get_mut();
+        IS_CLUSTER_THREAD.set(true);
+        task.wakers.cluster_side.register(context.waker());
         if let Some(calls) = threads.calls().filter(|_| call_side.is_empty()) {
-            call_side.spawn_on(follow(Arc::clone(task).run_call_side(threads.own().clone())), calls);
+            call_side.spawn_on(
+                run_on_call_threads(Arc::clone(task).run_call_side(threads.cluster().clone())),
+                calls,
+            );
         }
         if !task.poll() {
             return Poll::Pending;
         }
         match task.take() {
-            Stage::Ended(Ok(result)) => Poll::Ready(result),
-            Stage::Ended(Err(panic)) => resume_unwind(panic),
-            Stage::Running(_) | Stage::Gone => unreachable!("it has ended, and is taken once"),
+            TaskStage::Finished(Ok(result)) => Poll::Ready(result),
+            TaskStage::Finished(Err(panic)) => resume_unwind(panic),
+            TaskStage::Running(_) | TaskStage::Consumed => unreachable!("it has ended, and is taken once"),
         }
     }
 }
 
-impl<T> Drop for OwnSide<T> {
+impl<T> Drop for ClusterSide<T> {
     fn drop(&mut self) {
         drop(self.task.take());
     }

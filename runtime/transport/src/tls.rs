@@ -1,13 +1,13 @@
-//! Who may connect to whom: TLS 1.3 with certificates of one cluster at both ends.
+//! Peer authentication: TLS 1.3 with certificates from the same cluster at both ends.
 //!
-//! | who dials | shows | demands of the far end |
+//! | client | presents | requires of the server |
 //! |---|---|---|
-//! | a member | its certificate | one of an authority that it trusts, of this cluster, for the node that it meant |
-//! | a joining node | nothing | one of the authority that the token pins, of the token's cluster, for any node |
+//! | a member | its certificate | a certificate from a trusted CA, for this cluster and the intended node |
+//! | a joining node | nothing | a certificate from the CA that the token pins, for any node of its cluster |
 //!
-//! A member that is dialled demands a certificate of its own cluster, or none: such a stranger may ask to
-//! join, no more. No session is resumed and nothing is sent before the handshake ends, so every connection
-//! proves itself anew. A member trusts one authority, but for the time in which it is replaced: both then.
+//! A server requires a certificate from its own cluster, or none. A client without one may only ask to join.
+//! Session resumption and early data are disabled, so every connection is fully authenticated. A member
+//! trusts one CA, or two during a rotation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,107 +26,117 @@ use rustls::{
 };
 use shardloom_sharding::ids::{ClusterId, NodeId};
 
-use crate::ca::{cluster_of_ca, pin_of};
+use crate::ca::{ca_cluster_id, certificate_fingerprint};
 use crate::credentials::Credentials;
 use crate::identity::NodeIdentity;
-use crate::name::{ids_of, join_name, node_name};
+use crate::name::{certificate_ids, join_name, node_name};
 use crate::token::JoinToken;
 
-/// The protocol's name and version in the handshake: an incompatible node is refused before its first byte.
+/// The protocol name and version in the handshake, so that an incompatible node is rejected before it sends
+/// any data.
 const ALPN: &[u8] = b"shardloom/1";
-/// The same, for peers that report when a caller stops waiting. Both ends offer it first; older builds know
-/// only the other one.
-pub(crate) const ALPN_WITHDRAWS: &[u8] = b"shardloom/1.1";
+/// The protocol version that supports cancel frames. Both ends prefer it, but older builds only know `ALPN`.
+pub(crate) const ALPN_WITH_CANCEL: &[u8] = b"shardloom/1.1";
 
-/// A fixed moment within every certificate's validity (January 2027), in place of the wall clock: see `ca`.
-fn moment() -> UnixTime {
+/// Returns a fixed time within every certificate's validity period (January 2027), used instead of the wall
+/// clock. See `ca`.
+fn verification_time() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000))
 }
 
-/// How a member dials.
+/// Returns the client configuration of a member.
 pub(crate) fn member_client(credentials: &Credentials) -> Result<QuicClientConfig, Error> {
     let identity = credentials.identity();
     let verifier = ServerVerifier {
         cluster: identity.cluster(),
-        trust: Trust::Authorities(roots(credentials.trusted())?),
-        known: known(),
+        trust: TrustAnchor::Authorities(roots(credentials.trusted())?),
+        algorithms: signature_algorithms(),
     };
-    let config = client(verifier)?.with_client_auth_cert(identity.chain(), identity.key())?;
+    let config = client_builder(verifier)?.with_client_auth_cert(identity.chain(), identity.key())?;
     finish_client(config)
 }
 
-/// How a node with a token and no certificate dials.
+/// Returns the client configuration of a node that has a token but no certificate.
 pub(crate) fn joining_client(token: &JoinToken) -> Result<QuicClientConfig, Error> {
-    let verifier =
-        ServerVerifier { cluster: token.cluster(), trust: Trust::Pin(token.ca_pin()), known: known() };
-    finish_client(client(verifier)?.with_no_client_auth())
+    let verifier = ServerVerifier {
+        cluster: token.cluster(),
+        trust: TrustAnchor::Pin(token.ca_pin()),
+        algorithms: signature_algorithms(),
+    };
+    finish_client(client_builder(verifier)?.with_no_client_auth())
 }
 
-/// How a member is dialled. Who asks by the name that follows from a shared secret is shown that certificate, everybody else the
-/// node's own certificate.
+/// Returns the server configuration of a member. A client that requests the name derived from the shared
+/// secret gets that certificate. All others get the node's own.
 pub(crate) fn member_server(
     credentials: &Credentials,
-    common: Option<&NodeIdentity>,
+    shared_identity: Option<&NodeIdentity>,
 ) -> Result<QuicServerConfig, Error> {
     let verifier = client_verifier(credentials)?;
-    let common = common.map(|common| Ok::<_, Error>((join_name(common.cluster()), certified(common)?)));
-    let shown = Shown { own: certified(credentials.identity())?, common: common.transpose()? };
+    let shared_identity = shared_identity.map(|shared_identity| {
+        Ok::<_, Error>((join_name(shared_identity.cluster()), certified_key(shared_identity)?))
+    });
+    let resolver = CertResolver {
+        own: certified_key(credentials.identity())?,
+        shared_identity: shared_identity.transpose()?,
+    };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(shown));
-    config.alpn_protocols = vec![ALPN_WITHDRAWS.to_vec(), ALPN.to_vec()];
+        .with_cert_resolver(Arc::new(resolver));
+    config.alpn_protocols = vec![ALPN_WITH_CANCEL.to_vec(), ALPN.to_vec()];
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     QuicServerConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
 }
 
-fn certified(identity: &NodeIdentity) -> Result<Arc<CertifiedKey>, Error> {
+fn certified_key(identity: &NodeIdentity) -> Result<Arc<CertifiedKey>, Error> {
     CertifiedKey::from_der(identity.chain(), identity.key(), &provider()).map(Arc::new)
 }
 
-/// What a node shows to whoever dials it.
+/// The resolver that selects the certificate to present to a client.
 #[derive(Debug)]
-struct Shown {
+struct CertResolver {
     own: Arc<CertifiedKey>,
-    /// For those who share a secret with this node, and the name by which they ask.
-    common: Option<(String, Arc<CertifiedKey>)>,
+    /// The server name and certificate for clients that have the shared secret.
+    shared_identity: Option<(String, Arc<CertifiedKey>)>,
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let common = self.common.as_ref().filter(|(name, _)| hello.server_name() == Some(name.as_str()));
-        Some(Arc::clone(common.map_or(&self.own, |(_, common)| common)))
+        let shared_identity =
+            self.shared_identity.as_ref().filter(|(name, _)| hello.server_name() == Some(name.as_str()));
+        Some(Arc::clone(shared_identity.map_or(&self.own, |(_, shared_identity)| shared_identity)))
     }
 }
 
-/// Says whether a certificate that was accepted in a handshake would be accepted now.
+/// A checker of whether a certificate that was accepted in a handshake is still trusted.
 #[derive(Debug)]
-pub(crate) struct Believed {
+pub(crate) struct TrustChecker {
     verifier: ClientVerifier,
 }
 
-impl Believed {
-    pub(crate) fn new(credentials: &Credentials) -> Result<Believed, Error> {
-        Ok(Believed { verifier: client_verifier(credentials)? })
+impl TrustChecker {
+    pub(crate) fn new(credentials: &Credentials) -> Result<TrustChecker, Error> {
+        Ok(TrustChecker { verifier: client_verifier(credentials)? })
     }
 
-    pub(crate) fn believes(&self, certificate: &CertificateDer<'_>) -> bool {
-        // A node's certificate is for both ends of a connection.
-        self.verifier.verify_client_cert(certificate, &[], moment()).is_ok()
+    pub(crate) fn trusts(&self, certificate: &CertificateDer<'_>) -> bool {
+        // A node's certificate is valid for both client and server authentication.
+        self.verifier.verify_client_cert(certificate, &[], verification_time()).is_ok()
     }
 }
 
 fn client_verifier(credentials: &Credentials) -> Result<ClientVerifier, Error> {
-    let web =
+    let webpki_verifier =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots(credentials.trusted())?), provider())
             .allow_unauthenticated()
             .build()
             .map_err(|error| Error::General(error.to_string()))?;
-    Ok(ClientVerifier { cluster: credentials.identity().cluster(), web })
+    Ok(ClientVerifier { cluster: credentials.identity().cluster(), webpki_verifier })
 }
 
-fn client(
+fn client_builder(
     verifier: ServerVerifier,
 ) -> Result<rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>, Error> {
     Ok(ClientConfig::builder_with_provider(provider())
@@ -136,7 +146,7 @@ fn client(
 }
 
 fn finish_client(mut config: ClientConfig) -> Result<QuicClientConfig, Error> {
-    config.alpn_protocols = vec![ALPN_WITHDRAWS.to_vec(), ALPN.to_vec()];
+    config.alpn_protocols = vec![ALPN_WITH_CANCEL.to_vec(), ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
     QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
@@ -146,7 +156,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn known() -> WebPkiSupportedAlgorithms {
+fn signature_algorithms() -> WebPkiSupportedAlgorithms {
     rustls::crypto::ring::default_provider().signature_verification_algorithms
 }
 
@@ -158,22 +168,22 @@ fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Error
     Ok(roots)
 }
 
-/// The refusal in words, for the logs of both ends.
-fn refuse(reason: String) -> Error {
+/// Builds a rejection whose message appears in the logs at both ends.
+fn reject(reason: String) -> Error {
     Error::General(reason)
 }
 
-/// Checks that a certificate is a node's of this cluster.
-fn node_of(cluster: ClusterId, certificate: &CertificateDer<'_>) -> Result<NodeId, Error> {
-    match ids_of(certificate) {
+/// Checks that a certificate belongs to a node of this cluster, and returns the node's ID.
+fn verify_node_id(cluster: ClusterId, certificate: &CertificateDer<'_>) -> Result<NodeId, Error> {
+    match certificate_ids(certificate) {
         Some((named, node)) if named == cluster => Ok(node),
-        Some((named, _)) => Err(refuse(format!("the certificate belongs to cluster {named}, not {cluster}"))),
-        None => Err(refuse("the certificate is not a node certificate".to_owned())),
+        Some((named, _)) => Err(reject(format!("the certificate belongs to cluster {named}, not {cluster}"))),
+        None => Err(reject("the certificate is not a node certificate".to_owned())),
     }
 }
 
 #[derive(Debug)]
-enum Trust {
+enum TrustAnchor {
     Authorities(RootCertStore),
     Pin([u8; 32]),
 }
@@ -181,15 +191,15 @@ enum Trust {
 #[derive(Debug)]
 struct ServerVerifier {
     cluster: ClusterId,
-    trust: Trust,
-    known: WebPkiSupportedAlgorithms,
+    trust: TrustAnchor,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerVerifier {
-    /// Why the cluster's authority is not the one in the token. This relies on what the far end says of
-    /// itself, so it is a hint.
-    fn why_not_pinned(&self, chain: &[CertificateDer<'_>]) -> &'static str {
-        if chain.iter().any(|ca| cluster_of_ca(ca).is_ok_and(|cluster| cluster == self.cluster)) {
+    /// Explains why the peer's CA does not match the token. This relies on the peer's unverified
+    /// certificates, so it is only a hint.
+    fn pin_mismatch_message(&self, chain: &[CertificateDer<'_>]) -> &'static str {
+        if chain.iter().any(|ca| ca_cluster_id(ca).is_ok_and(|cluster| cluster == self.cluster)) {
             "the peer's CA does not match the join token: if the cluster's certificates were rotated, create \
              a new token"
         } else {
@@ -205,14 +215,19 @@ impl ServerVerifier {
         roots: &RootCertStore,
     ) -> Result<(), Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, moment(), self.known.all).map_err(
-            |error| match error {
-                Error::InvalidCertificate(
-                    CertificateError::UnknownIssuer | CertificateError::BadSignature,
-                ) => refuse("the peer's certificate is signed by another cluster's CA".to_owned()),
-                other => other,
-            },
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            roots,
+            chain,
+            verification_time(),
+            self.algorithms.all,
         )
+        .map_err(|error| match error {
+            Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+                reject("the peer's certificate is signed by another cluster's CA".to_owned())
+            }
+            other => other,
+        })
     }
 }
 
@@ -226,19 +241,19 @@ impl ServerCertVerifier for ServerVerifier {
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match &self.trust {
-            Trust::Authorities(roots) => {
+            TrustAnchor::Authorities(roots) => {
                 self.verify_chain(certificate, chain, roots)?;
-                let node = node_of(self.cluster, certificate)?;
+                let node = verify_node_id(self.cluster, certificate)?;
                 if server_name.to_str() != node_name(self.cluster, node) {
-                    return Err(refuse(format!("a different node is listening at this address: {node}")));
+                    return Err(reject(format!("a different node is listening at this address: {node}")));
                 }
             }
-            Trust::Pin(pin) => {
-                let Some(ca) = chain.iter().find(|ca| pin_of(ca) == *pin) else {
-                    return Err(refuse(self.why_not_pinned(chain).to_owned()));
+            TrustAnchor::Pin(pin) => {
+                let Some(ca) = chain.iter().find(|ca| certificate_fingerprint(ca) == *pin) else {
+                    return Err(reject(self.pin_mismatch_message(chain).to_owned()));
                 };
                 self.verify_chain(certificate, &[], &roots(&[ca.clone().into_owned()])?)?;
-                node_of(self.cluster, certificate)?;
+                verify_node_id(self.cluster, certificate)?;
             }
         }
         Ok(ServerCertVerified::assertion())
@@ -250,7 +265,7 @@ impl ServerCertVerifier for ServerVerifier {
         _certificate: &CertificateDer<'_>,
         _signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(refuse("TLS 1.2 is not supported".to_owned()))
+        Err(reject("TLS 1.2 is not supported".to_owned()))
     }
 
     fn verify_tls13_signature(
@@ -259,18 +274,18 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.known)
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.known.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 
 #[derive(Debug)]
 struct ClientVerifier {
     cluster: ClusterId,
-    web: Arc<dyn ClientCertVerifier>,
+    webpki_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -279,8 +294,8 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // No hint here: a node has one certificate, and a stranger need not learn the authority's name from
-        // it.
+        // Send no hints: a node has only one certificate, and an unauthenticated client need not learn the
+        // CA's name from them.
         &[]
     }
 
@@ -290,13 +305,15 @@ impl ClientCertVerifier for ClientVerifier {
         chain: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.web.verify_client_cert(certificate, chain, moment()).map_err(|error| match error {
-            Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-                refuse("the connecting node's certificate is signed by another cluster's CA".to_owned())
-            }
-            other => other,
-        })?;
-        node_of(self.cluster, certificate)?;
+        self.webpki_verifier.verify_client_cert(certificate, chain, verification_time()).map_err(
+            |error| match error {
+                Error::InvalidCertificate(
+                    CertificateError::UnknownIssuer | CertificateError::BadSignature,
+                ) => reject("the connecting node's certificate is signed by another cluster's CA".to_owned()),
+                other => other,
+            },
+        )?;
+        verify_node_id(self.cluster, certificate)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -306,7 +323,7 @@ impl ClientCertVerifier for ClientVerifier {
         _certificate: &CertificateDer<'_>,
         _signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(refuse("TLS 1.2 is not supported".to_owned()))
+        Err(reject("TLS 1.2 is not supported".to_owned()))
     }
 
     fn verify_tls13_signature(
@@ -315,10 +332,10 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.web.verify_tls13_signature(message, certificate, signed)
+        self.webpki_verifier.verify_tls13_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.web.supported_verify_schemes()
+        self.webpki_verifier.supported_verify_schemes()
     }
 }

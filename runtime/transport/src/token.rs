@@ -1,11 +1,13 @@
-//! Join tokens: what an operator carries from a cluster to a machine that shall join it.
+//! Join tokens, which an operator copies from a cluster to a machine that will join it.
 //!
 //! ```text
 //! slt1- + base32 of | cluster id, 8 | SHA-256 of the CA certificate, 32 | secret, 16 | CRC-32 of the 56 before, 4 |
 //! ```
-//! All integers are big-endian; base32 is RFC 4648's alphabet in lower case, without padding: 96 letters. A
-//! token proves the cluster to the node (by the pin) as well as the node to the cluster (by the secret).
-//! Whether a secret is still good is for the cluster to say; it stores [`JoinToken::secret_hash`] only.
+//!
+//! All integers are big-endian. The base32 uses RFC 4648's alphabet in lower case, without padding, and is 96
+//! characters long. The pin authenticates the cluster to the node, and the secret authenticates the node to
+//! the cluster. The cluster decides whether a secret is still valid, and stores only its
+//! [`JoinToken::secret_hash`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,39 +18,39 @@ use shardloom_sharding::ids::ClusterId;
 use crate::ca::ClusterCa;
 
 const PREFIX: &str = "slt1-";
-const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 const CONTENT_BYTES: usize = 56;
 const TOKEN_LETTERS: usize = (CONTENT_BYTES + 4) * 8 / 5;
 
-/// Why a text is not a join token.
+/// An error from parsing or generating a join token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// It does not begin as one.
+    /// The prefix is missing.
     #[error("a join token must start with \"slt1-\"")]
     Prefix,
-    /// It is of a later kind.
+    /// The token has a newer format.
     #[error(
         "this join token requires a newer version of Shardloom (its prefix is {0:?}, expected \"slt1-\")"
     )]
-    Newer(String),
-    /// Letters are missing or too many.
+    NewerVersion(String),
+    /// The token is too short or too long.
     #[error(
         "a join token must have {TOKEN_LETTERS} characters after \"slt1-\", but this one has {0}: check that \
          it was copied in full"
     )]
     Length(usize),
-    /// It holds something that no token holds.
+    /// The token contains an invalid character.
     #[error("invalid character {0:?} in join token: only a-z and 2-7 are allowed")]
-    Letter(char),
-    /// Its letters do not fit together.
+    Character(char),
+    /// The checksum does not match.
     #[error("the join token's checksum does not match: check it for typos")]
     Checksum,
-    /// The system gave no random bytes.
+    /// The system's random number generator failed.
     #[error("cannot generate random bytes for a join token: {0}")]
     Random(String),
 }
 
-/// What a node needs to join: which cluster, how to recognise it, and the secret that lets it in.
+/// A credential for joining: the cluster's ID, its CA's fingerprint, and the secret that admits the node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     cluster: ClusterId,
@@ -57,52 +59,45 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
-    /// Makes a token with a new random secret.
-    ///
-    /// # Errors
-    /// When the system gives no randomness.
+    /// Creates a token with a new random secret.
     pub fn create(ca: &ClusterCa) -> Result<JoinToken, TokenError> {
         JoinToken::for_authority(ca.cluster(), ca.pin())
     }
 
-    /// Makes a token from the public data of the authority, so that it can be made without the authority's
-    /// key.
-    ///
-    /// # Errors
-    /// When the system gives no randomness.
+    /// Creates a token from the CA's public data, without needing the CA's key.
     pub fn for_authority(cluster: ClusterId, ca_pin: [u8; 32]) -> Result<JoinToken, TokenError> {
         let mut secret = [0; 16];
         getrandom::fill(&mut secret).map_err(|error| TokenError::Random(error.to_string()))?;
         Ok(JoinToken { cluster, ca_pin, secret })
     }
 
-    /// A token with a secret that both sides know already.
-    pub(crate) fn of_secret(cluster: ClusterId, ca_pin: [u8; 32], secret: [u8; 16]) -> JoinToken {
+    /// Creates a token with a secret that both sides already know.
+    pub(crate) fn from_secret(cluster: ClusterId, ca_pin: [u8; 32], secret: [u8; 16]) -> JoinToken {
         JoinToken { cluster, ca_pin, secret }
     }
 
-    /// The cluster to join.
+    /// Returns the cluster to join.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// The SHA-256 of the certificate of the cluster's authority.
+    /// Returns the SHA-256 of the cluster's CA certificate.
     pub fn ca_pin(&self) -> [u8; 32] {
         self.ca_pin
     }
 
-    /// What the node shows to be let in.
+    /// Returns the secret that the node presents to be admitted.
     pub fn secret(&self) -> [u8; 16] {
         self.secret
     }
 
-    /// What the cluster stores of this token's secret.
+    /// Returns the hash of the secret, which is what the cluster stores.
     pub fn secret_hash(&self) -> [u8; 32] {
-        JoinToken::hash_of(&self.secret)
+        JoinToken::hash_secret(&self.secret)
     }
 
-    /// The hash by which the cluster finds a secret that a node presents.
-    pub fn hash_of(secret: &[u8]) -> [u8; 32] {
+    /// Returns the hash by which the cluster looks up a presented secret.
+    pub fn hash_secret(secret: &[u8]) -> [u8; 32] {
         let mut hash = Sha256::new();
         hash.update(b"shardloom join secret\0");
         hash.update(secret);
@@ -110,7 +105,7 @@ impl JoinToken {
     }
 }
 
-/// Prints the token itself: secret.
+/// Prints the whole token, including its secret.
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = Vec::with_capacity(CONTENT_BYTES + 4);
@@ -122,7 +117,7 @@ impl fmt::Display for JoinToken {
         for group in bytes.chunks_exact(5) {
             let bits = group.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
             for letter in (0..8).rev() {
-                write!(f, "{}", LETTERS[(bits >> (letter * 5) & 31) as usize] as char)?;
+                write!(f, "{}", ALPHABET[(bits >> (letter * 5) & 31) as usize] as char)?;
             }
         }
         Ok(())
@@ -146,12 +141,12 @@ impl FromStr for JoinToken {
                 let number = kind.strip_prefix("slt").and_then(|kind| kind.strip_suffix('-'));
                 number.is_some_and(|n| !n.is_empty() && n.len() < 4 && n.bytes().all(|b| b.is_ascii_digit()))
             });
-            return Err(kind.map_or(TokenError::Prefix, |kind| TokenError::Newer(kind.to_owned())));
+            return Err(kind.map_or(TokenError::Prefix, |kind| TokenError::NewerVersion(kind.to_owned())));
         };
         let mut values = Vec::with_capacity(TOKEN_LETTERS);
         for letter in letters.chars() {
-            let value = LETTERS.iter().position(|known| *known as char == letter.to_ascii_lowercase());
-            values.push(value.ok_or(TokenError::Letter(letter))? as u64);
+            let value = ALPHABET.iter().position(|known| *known as char == letter.to_ascii_lowercase());
+            values.push(value.ok_or(TokenError::Character(letter))? as u64);
         }
         if values.len() != TOKEN_LETTERS {
             return Err(TokenError::Length(values.len()));
@@ -188,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_token_is_pinned_and_reads_back() {
+    fn token_text_is_stable_and_parses() {
         let text = token().to_string();
         assert_eq!(text.len(), 5 + 96);
         assert_eq!(text.parse(), Ok(token()));
@@ -199,10 +194,10 @@ mod tests {
     }
 
     #[test]
-    fn every_single_mistyped_letter_is_noticed() {
+    fn every_single_typo_is_detected() {
         let text = token().to_string();
         for at in 5..text.len() {
-            for letter in LETTERS {
+            for letter in ALPHABET {
                 let mut bytes = text.clone().into_bytes();
                 if bytes[at] != *letter {
                     bytes[at] = *letter;
@@ -214,22 +209,22 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_refused_with_what_is_wrong() {
+    fn invalid_tokens_give_specific_errors() {
         let text = token().to_string();
-        let refused = |text: &str| text.parse::<JoinToken>().unwrap_err();
-        assert_eq!(refused(""), TokenError::Prefix);
-        assert_eq!(refused("hello-world"), TokenError::Prefix);
-        assert_eq!(refused("slt2-abc"), TokenError::Newer("slt2-".into()));
-        assert_eq!(refused(&text[..100]), TokenError::Length(95));
-        assert_eq!(refused(&format!("{text}a")), TokenError::Length(97));
-        assert_eq!(refused(&text.replace("slt1-a", "slt1-ä")), TokenError::Letter('ä'));
-        assert_eq!(refused(&text.replace("slt1-a", "slt1-0")), TokenError::Letter('0'));
+        let parse_error = |text: &str| text.parse::<JoinToken>().unwrap_err();
+        assert_eq!(parse_error(""), TokenError::Prefix);
+        assert_eq!(parse_error("hello-world"), TokenError::Prefix);
+        assert_eq!(parse_error("slt2-abc"), TokenError::NewerVersion("slt2-".into()));
+        assert_eq!(parse_error(&text[..100]), TokenError::Length(95));
+        assert_eq!(parse_error(&format!("{text}a")), TokenError::Length(97));
+        assert_eq!(parse_error(&text.replace("slt1-a", "slt1-ä")), TokenError::Character('ä'));
+        assert_eq!(parse_error(&text.replace("slt1-a", "slt1-0")), TokenError::Character('0'));
     }
 
     proptest! {
         #[test]
-        fn no_text_makes_the_reader_panic(text in "(slt1-)?\\PC{0,120}", letters in "slt1-[a-z2-7]{96}") {
-            // Whether a text is good is for the checksum to say; here it must only be read to the end.
+        fn parse_never_panics(text in "(slt1-)?\\PC{0,120}", letters in "slt1-[a-z2-7]{96}") {
+            // Validity depends on the checksum. This only checks that parsing does not panic.
             prop_assert!(text.parse::<JoinToken>().is_err());
             let _ = letters.parse::<JoinToken>();
         }

@@ -1,4 +1,5 @@
-//! A stream of bytes to a peer and back, for as long as both ends use it: for bodies that nobody holds whole.
+//! A bidirectional byte stream to a peer, open while both ends use it. It carries bodies that are streamed
+//! instead of buffered.
 
 use std::io;
 use std::pin::Pin;
@@ -9,24 +10,25 @@ use quinn::{RecvStream, SendStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Tunnels to one peer at once. Each may have a mebibyte on its way that the far end does not read.
+/// The limit on concurrent tunnels to one peer. Each may have a mebibyte in flight that the peer has not
+/// read.
 pub(crate) const TUNNELS_MAX: usize = 256;
 
-/// One end of it. The other end sees when this one is dropped.
+/// One end of a tunnel. The other end is notified when it is dropped.
 #[derive(Debug)]
 pub struct Tunnel {
     receive: RecvStream,
     send: SendStream,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Tunnel {
-    pub(crate) fn new(receive: RecvStream, send: SendStream, place: OwnedSemaphorePermit) -> Tunnel {
-        Tunnel { receive, send, _place: place }
+    pub(crate) fn new(receive: RecvStream, send: SendStream, permit: OwnedSemaphorePermit) -> Tunnel {
+        Tunnel { receive, send, _permit: permit }
     }
 
-    /// Completes when the far end reads no more, or is gone.
-    pub fn abandoned(&self) -> BoxFuture<'static, ()> {
+    /// Completes when the peer stops reading or disconnects.
+    pub fn stopped(&self) -> BoxFuture<'static, ()> {
         let stopped = self.send.stopped();
         Box::pin(async move {
             let _ = stopped.await;

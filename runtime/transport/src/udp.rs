@@ -1,5 +1,5 @@
-//! The system's UDP socket, as QUIC uses it. The threads of calls wait for its packets, and the cluster's threads
-//! read what these have left there: see [`crate::threads`].
+//! The UDP socket that QUIC uses. The call threads wait for its packets, and the cluster threads read any
+//! packets that they leave. See [`crate::threads`].
 
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -15,67 +15,67 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::runtime::{Handle, Id};
 
-/// A socket whose packets wake threads that can be changed.
+/// A UDP socket that can be moved between runtimes.
 #[derive(Debug)]
-pub(crate) struct Udp {
+pub(crate) struct MigratingUdpSocket {
     socket: UdpSocket,
     state: UdpSocketState,
-    /// The threads that wait for packets, and the same socket as they know it.
+    /// The runtime that waits for packets, and the socket as registered with it.
     readable: Mutex<(Id, AsyncFd<UdpSocket>)>,
     reader: AtomicWaker,
-    /// Whether the next read is tried even if no packet was reported.
-    reads_anyway: AtomicBool,
-    /// Whether the last packet found no room.
+    /// Whether to attempt the next read even without a readiness event.
+    force_read: AtomicBool,
+    /// Whether the last send found the socket's buffer full.
     is_full: AtomicBool,
 }
 
-impl Udp {
-    /// Must be called within a tokio runtime, which waits for packets at first.
-    pub(crate) fn new(socket: UdpSocket) -> io::Result<Udp> {
-        Ok(Udp {
+impl MigratingUdpSocket {
+    /// Must be called within a tokio runtime, which initially waits for packets.
+    pub(crate) fn new(socket: UdpSocket) -> io::Result<MigratingUdpSocket> {
+        Ok(MigratingUdpSocket {
             state: UdpSocketState::new((&socket).into())?,
-            readable: Mutex::new((Handle::current().id(), watched(&socket, Interest::READABLE)?)),
+            readable: Mutex::new((Handle::current().id(), register_socket(&socket, Interest::READABLE)?)),
             socket,
             reader: AtomicWaker::new(),
-            reads_anyway: AtomicBool::new(false),
+            force_read: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
         })
     }
 
-    /// Has packets wake these threads, and no others.
-    pub(crate) fn wait_on(&self, threads: &Handle) -> io::Result<()> {
+    /// Makes packets wake only the given runtime.
+    pub(crate) fn register_with(&self, threads: &Handle) -> io::Result<()> {
         let mut readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
         if readable.0 != threads.id() {
             let _entered = threads.enter();
-            *readable = (threads.id(), watched(&self.socket, Interest::READABLE)?);
+            *readable = (threads.id(), register_socket(&self.socket, Interest::READABLE)?);
             self.reader.wake();
         }
         Ok(())
     }
 
-    /// Has the socket read, for packets that busy threads have not noticed.
-    pub(crate) fn look(&self) {
-        self.reads_anyway.store(true, Ordering::Relaxed);
+    /// Forces a read, to pick up packets that busy threads have not noticed.
+    pub(crate) fn request_read(&self) {
+        self.force_read.store(true, Ordering::Relaxed);
         self.reader.wake();
     }
 }
 
-/// The same socket, known to the current runtime.
+/// Registers a duplicate of the socket with the current runtime.
 #[expect(
     deprecated,
     reason = "what replaces it is unsafe, for values that do not own their descriptor: this one does"
 )]
-fn watched(socket: &UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
+fn register_socket(socket: &UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
     AsyncFd::with_interest(socket.try_clone()?, interest)
 }
 
-impl AsyncUdpSocket for Udp {
+impl AsyncUdpSocket for MigratingUdpSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(Room { udp: self, writable: None })
+        Box::pin(WritablePoller { udp: self, writable: None })
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        // It fails for lack of room alone: other packets that cannot be sent count as lost.
+        // Fails only if the buffer is full. Packets that cannot be sent for other reasons count as lost.
         let sent = self.state.send((&self.socket).into(), transmit);
         sent.inspect_err(|_| self.is_full.store(true, Ordering::Relaxed))
     }
@@ -89,26 +89,26 @@ impl AsyncUdpSocket for Udp {
         self.reader.register(context.waker());
         let batch = buffers.len().min(BATCH_SIZE);
         let mut receive = || self.state.recv((&self.socket).into(), buffers, meta);
-        if self.reads_anyway.swap(false, Ordering::Relaxed)
+        if self.force_read.swap(false, Ordering::Relaxed)
             && let Ok(count) = receive()
         {
-            self.reads_anyway.fetch_or(count == batch, Ordering::Relaxed);
+            self.force_read.fetch_or(count == batch, Ordering::Relaxed);
             return Poll::Ready(Ok(count));
         }
         let (_, readable) = &*self.readable.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            // It fails once the threads of calls have ended, and `look` goes on.
-            let Ok(mut reported) = ready!(readable.poll_read_ready(context)) else { return Poll::Pending };
+            // Fails once the call threads have shut down. `request_read` then keeps the reads going.
+            let Ok(mut readiness) = ready!(readable.poll_read_ready(context)) else { return Poll::Pending };
             match receive() {
                 Ok(count) => {
-                    // The socket is empty then, and the next packet is reported anew.
+                    // The socket is now empty, and the next packet raises a new readiness event.
                     if count < batch {
-                        reported.clear_ready();
+                        readiness.clear_ready();
                     }
                     return Poll::Ready(Ok(count));
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => reported.clear_ready(),
-                // It tells of a packet that was sent earlier, and anybody can cause it.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => readiness.clear_ready(),
+                // The error refers to a packet sent earlier, and anyone on the network can cause it.
                 Err(_) => {}
             }
         }
@@ -131,20 +131,20 @@ impl AsyncUdpSocket for Udp {
     }
 }
 
-/// Lets one connection wait for room in the socket.
+/// A poller that lets one connection wait for space in the socket's send buffer.
 #[derive(Debug)]
-struct Room {
-    udp: Arc<Udp>,
-    /// Only while it waits: else each packet that leaves would wake a thread.
+struct WritablePoller {
+    udp: Arc<MigratingUdpSocket>,
+    /// Registered only while waiting. Otherwise every sent packet would wake a thread.
     writable: Option<AsyncFd<UdpSocket>>,
 }
 
-impl UdpPoller for Room {
+impl UdpPoller for WritablePoller {
     fn poll_writable(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Room { udp, writable } = self.get_mut();
+        let WritablePoller { udp, writable } = self.get_mut();
         if writable.is_none() && udp.is_full.load(Ordering::Relaxed) {
-            // Without a descriptor to spare it tries again: an error would end the connection.
-            *writable = watched(&udp.socket, Interest::WRITABLE).ok();
+            // If no descriptor is available, retry the send, because an error would close the connection.
+            *writable = register_socket(&udp.socket, Interest::WRITABLE).ok();
         }
         if let Some(socket) = writable {
             drop(ready!(socket.poll_write_ready(context))?);

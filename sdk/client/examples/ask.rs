@@ -1,10 +1,10 @@
-//! Calls a deployed workload once, and tells where the call ran.
+//! Calls a deployed workload once and prints where the call ran.
 //!
 //! ```sh
 //! cargo run -p shardloom-client --example ask -- WORKLOAD KEY [METHOD [BODY]]
 //! ```
 //!
-//! `SHARDLOOM_SERVER` has one or several nodes, separated by commas (`http://127.0.0.1:7080` if it is not set).
+//! `SHARDLOOM_SERVER` is a comma-separated list of node URLs (default: `http://127.0.0.1:7080`).
 
 use std::env;
 use std::process::ExitCode;

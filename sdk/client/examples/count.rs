@@ -1,12 +1,13 @@
-//! Counts words with many callers at once, and checks that each call was carried out once: kill a node meanwhile.
+//! Counts words with many concurrent callers and checks that each call executes exactly once. Try killing a
+//! node while it runs.
 //!
 //! ```sh
 //! shardloom deploy target/guests/word-count.wasm --name words
 //! cargo run -p shardloom-client --example count -- words 10000
 //! ```
 //!
-//! `SHARDLOOM_SERVER` has one or several nodes, separated by commas; with `SHARDLOOM_ADMIN_TOKEN` the client knows the shard map, and calls
-//! owners directly.
+//! `SHARDLOOM_SERVER` is a comma-separated list of node URLs. If `SHARDLOOM_ADMIN_TOKEN` is set, the client
+//! fetches the shard map and calls owners directly.
 
 use std::env;
 use std::error::Error;
@@ -15,17 +16,17 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use shardloom_client::{Call, CallError, Client};
 use tokio::task::JoinSet;
 
-/// Callers at once.
+/// Number of concurrent callers.
 const CALLERS: u32 = 16;
-/// Words of each caller.
+/// Number of distinct words per caller.
 const WORDS: u32 = 50;
 
-/// What a caller has seen.
+/// Statistics of one caller.
 #[derive(Default)]
-struct Seen {
+struct CallStats {
     calls: u32,
     direct: u32,
-    again: u32,
+    retries: u32,
     slowest: Duration,
 }
 
@@ -45,44 +46,44 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = builder.build()?;
 
     let run = SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos();
-    let began = Instant::now();
+    let started = Instant::now();
     let mut callers = JoinSet::new();
     for caller in 0..CALLERS {
         callers.spawn(count(client.clone(), workload.clone(), format!("{run} {caller}"), calls / CALLERS));
     }
-    let mut all = Seen::default();
-    while let Some(seen) = callers.join_next().await {
-        let seen = seen??;
-        all.calls += seen.calls;
-        all.direct += seen.direct;
-        all.again += seen.again;
-        all.slowest = all.slowest.max(seen.slowest);
+    let mut total = CallStats::default();
+    while let Some(stats) = callers.join_next().await {
+        let stats = stats??;
+        total.calls += stats.calls;
+        total.direct += stats.direct;
+        total.retries += stats.retries;
+        total.slowest = total.slowest.max(stats.slowest);
     }
     println!(
         "{} calls in {:.1} s, {} sent directly to the owner, {} retries; the slowest took {} ms",
-        all.calls,
-        began.elapsed().as_secs_f64(),
-        all.direct,
-        all.again,
-        all.slowest.as_millis()
+        total.calls,
+        started.elapsed().as_secs_f64(),
+        total.direct,
+        total.retries,
+        total.slowest.as_millis()
     );
     Ok(())
 }
 
-/// Counts words up in turn, and compares each total with the caller's own.
-async fn count(client: Client, workload: String, caller: String, calls: u32) -> Result<Seen, CallError> {
-    let mut seen = Seen::default();
+/// Increments the words round-robin and checks each total against the caller's own count.
+async fn count(client: Client, workload: String, caller: String, calls: u32) -> Result<CallStats, CallError> {
+    let mut stats = CallStats::default();
     for number in 0..calls {
         let word = format!("{caller} {}", number % WORDS);
         let owner = client.owner(&workload, &word);
-        let began = Instant::now();
+        let started = Instant::now();
         let reply = client.call(&Call::new(&workload, &word).idempotent()).await?;
-        seen.slowest = seen.slowest.max(began.elapsed());
+        stats.slowest = stats.slowest.max(started.elapsed());
         let expected = (number / WORDS + 1).to_string();
         assert_eq!(String::from_utf8_lossy(&reply.body), expected, "{word:?} was counted once for each call");
-        seen.calls += 1;
-        seen.direct += u32::from(owner.as_ref() == Some(&reply.asked));
-        seen.again += reply.attempts - 1;
+        stats.calls += 1;
+        stats.direct += u32::from(owner.as_ref() == Some(&reply.asked));
+        stats.retries += reply.attempts - 1;
     }
-    Ok(seen)
+    Ok(stats)
 }

@@ -1,11 +1,12 @@
-//! Asks an object, and then follows it. Prints a line of JSON for the answer and each update: kind, topic, data and id.
+//! Queries an object, then subscribes to its feed. Prints one JSON line (kind, topic, data, ID) for the reply
+//! and for each update.
 //!
 //! ```sh
 //! cargo run -p shardloom-client --example follow -- WORKLOAD KEY METHOD
 //! ```
 //!
-//! `SHARDLOOM_SERVER` has one or several nodes, separated by commas (`http://127.0.0.1:7080` if it is not set).
-//! `SHARDLOOM_TOKEN` has the token, if the workload asks for one.
+//! `SHARDLOOM_SERVER` is a comma-separated list of node URLs (default: `http://127.0.0.1:7080`). Set
+//! `SHARDLOOM_TOKEN` if the workload requires a token.
 
 use std::env;
 use std::error::Error;
@@ -19,17 +20,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let [workload, key, method] = arguments.as_slice() else {
         return Err("usage: follow WORKLOAD KEY METHOD".into());
     };
-    let mut question = Call::new(workload, key).method(method);
+    let mut query = Call::new(workload, key).method(method);
     if let Ok(token) = env::var("SHARDLOOM_TOKEN") {
-        question = question.header("authorization", format!("Bearer {token}"));
+        query = query.header("authorization", format!("Bearer {token}"));
     }
     let servers = env::var("SHARDLOOM_SERVER").unwrap_or_else(|_| "http://127.0.0.1:7080".to_owned());
-    // A feed tries without end, and a question tells at once if no node is there. It has a client of its own,
-    // since one that has learned the owner would follow there, and not at the first node that is named.
-    let answer = Client::open(servers.split(','))?.ask(&question).await?;
+    // A feed retries forever, whereas a query fails fast if no node is reachable. The query uses a separate
+    // client, because a client that has learned the owner would subscribe there instead of at the first
+    // listed node.
+    let answer = Client::open(servers.split(','))?.ask(&query).await?;
     println!("{}", json!(["answer", null, String::from_utf8_lossy(&answer.body), null]));
     let client = Client::open(servers.split(','))?;
-    let mut feed = client.follow(&question).on_break(|why| eprintln!("break: {why}"));
+    let mut feed = client.follow(&query).on_break(|cause| eprintln!("break: {cause}"));
     loop {
         let line = match feed.next().await? {
             Update::State { data, id } => json!(["state", "state", data, id]),

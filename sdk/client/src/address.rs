@@ -1,4 +1,4 @@
-//! Where a node answers clients: a scheme, a host and a port.
+//! Client-facing node addresses: scheme, host and port.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,14 +7,14 @@ use std::str::FromStr;
 use http::Uri;
 use http::uri::{Authority, PathAndQuery, Scheme};
 
-/// The base URL of a node. Without a scheme it is `http`.
+/// The base URL of a node. The scheme defaults to `http`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Address {
     scheme: Scheme,
     authority: Authority,
 }
 
-/// A text is not the base URL of a node.
+/// The error returned when a string is not a valid node URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a valid node URL: expected http://HOST:PORT")]
 pub struct AddressError {
@@ -22,13 +22,13 @@ pub struct AddressError {
 }
 
 impl Address {
-    /// Whether it is reached without TLS.
+    /// Returns true if the address does not use TLS.
     pub(crate) fn is_plain(&self) -> bool {
         self.scheme == Scheme::HTTP
     }
 
-    /// The URL of a path on the node.
-    pub(crate) fn at(&self, path: PathAndQuery) -> Uri {
+    /// Returns the URL of `path` on this node.
+    pub(crate) fn url(&self, path: PathAndQuery) -> Uri {
         let mut parts = http::uri::Parts::default();
         parts.scheme = Some(self.scheme.clone());
         parts.authority = Some(self.authority.clone());
@@ -36,13 +36,15 @@ impl Address {
         Uri::from_parts(parts).expect("scheme, authority and path make a URL")
     }
 
-    /// The address of another node, which this one's node has told as `host:port`; none where nobody can be reached there.
-    pub(crate) fn of_peer(&self, told: &str) -> Option<Address> {
-        let authority = Authority::from_str(told).ok().filter(|authority| authority.port_u16().is_some())?;
+    /// Returns the address of a peer that this node advertised as `host:port`, or `None` if it is not a
+    /// usable address.
+    pub(crate) fn peer_address(&self, advertised: &str) -> Option<Address> {
+        let authority =
+            Authority::from_str(advertised).ok().filter(|authority| authority.port_u16().is_some())?;
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-        // A node that listens on all its addresses may not know by which of them it is reached.
-        let everywhere = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
-        (!everywhere).then(|| Address { scheme: self.scheme.clone(), authority })
+        // A node that listens on all interfaces may not know its external address.
+        let is_unspecified = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        (!is_unspecified).then(|| Address { scheme: self.scheme.clone(), authority })
     }
 }
 
@@ -50,15 +52,15 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Address, AddressError> {
-        let wrong = || AddressError { text: text.to_owned() };
-        let whole = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-        let parts = whole.parse::<Uri>().map_err(|_| wrong())?.into_parts();
+        let invalid = || AddressError { text: text.to_owned() };
+        let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+        let parts = url.parse::<Uri>().map_err(|_| invalid())?.into_parts();
         let path = parts.path_and_query.as_ref().map_or("/", PathAndQuery::as_str);
         match (parts.scheme, parts.authority) {
             (Some(scheme), Some(authority)) if path == "/" && !authority.as_str().contains('@') => {
                 Ok(Address { scheme, authority })
             }
-            _ => Err(wrong()),
+            _ => Err(invalid()),
         }
     }
 }
@@ -78,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_a_base_url_or_a_host_and_port() {
+    fn parses_url_or_host_and_port() {
         assert_eq!(address("127.0.0.1:7080").to_string(), "http://127.0.0.1:7080");
         assert_eq!(address("https://node.example:443/").to_string(), "https://node.example:443");
         for wrong in ["", "http://", "http://host/path", "http://user@host:1", "a b"] {
@@ -87,12 +89,12 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_reached_by_the_same_scheme_and_never_at_an_unspecified_address() {
-        let told = |text| address("https://a:1").of_peer(text).map(|address| address.to_string());
-        assert_eq!(told("10.0.0.2:7080").as_deref(), Some("https://10.0.0.2:7080"));
-        assert_eq!(told("[::1]:7080").as_deref(), Some("https://[::1]:7080"));
+    fn peer_inherits_scheme_and_rejects_unspecified() {
+        let peer = |text| address("https://a:1").peer_address(text).map(|address| address.to_string());
+        assert_eq!(peer("10.0.0.2:7080").as_deref(), Some("https://10.0.0.2:7080"));
+        assert_eq!(peer("[::1]:7080").as_deref(), Some("https://[::1]:7080"));
         for wrong in ["0.0.0.0:7080", "[::]:7080", "host", ""] {
-            assert_eq!(told(wrong), None, "{wrong:?}");
+            assert_eq!(peer(wrong), None, "{wrong:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One request to one node, and what its answer means.
+//! Sends one request to one node and classifies the response.
 
 use std::time::Duration;
 
@@ -8,105 +8,134 @@ use http::{HeaderMap, Response, StatusCode};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 
 use crate::address::Address;
-use crate::call::{EVENT_STREAM, Form, Place, Reply};
+use crate::call::{EVENT_STREAM, Place, Reply, RequestTemplate};
 use crate::error::{Executed, Problem, Reason};
 use crate::owners::Owner;
-use crate::pool::{Flow, NoAnswer, Pool};
-use crate::retry::{Ended, Scope};
+use crate::pool::{BodyStream, Pool, TransportError};
+use crate::retry::{AttemptFailure, RejectionScope};
 
-/// The node gets this part of an attempt's time less than it has, so that its own word on the deadline still arrives.
-const GRACE_PART: u32 = 10;
-/// How much less at most.
+/// The node's timeout is shorter than the attempt's by `1 / GRACE_DIVISOR`, so that its timeout response
+/// arrives in time.
+const GRACE_DIVISOR: u32 = 10;
+/// Upper limit of that grace period.
 const GRACE_MAX: Duration = Duration::from_millis(100);
-/// Where the node answers that ran the call, as `host:port`. A cluster that does not send it is none the worse.
+/// Optional header with the `host:port` of the node that ran the call.
 const NODE_HTTP: &str = "shardloom-node-http";
-/// The most that is read of a feed's refusal.
-const REFUSAL_BYTES_MAX: usize = 1 << 20;
-/// What a proxy answers while the node behind it is away or busy.
-const PASSING: [u16; 4] = [429, 502, 503, 504];
-/// Faults of the workload that have one of those statuses, and do not pass.
-const LASTING: [&str; 2] = ["guest-timeout", "no-response"];
+/// Maximum bytes read from the body of a rejected subscription.
+const REJECTION_BYTES_MAX: usize = 1 << 20;
+/// Statuses that a proxy returns while its node is down or busy.
+const TRANSIENT_STATUSES: [u16; 4] = [429, 502, 503, 504];
+/// Workload errors that use one of those statuses but are permanent.
+const PERMANENT_CODES: [&str; 2] = ["guest-timeout", "no-response"];
 
-/// What an attempt has brought.
-pub(crate) struct Brought<T = Reply> {
-    /// Where the call ran, if it did and the node says so.
-    pub(crate) learned: Option<Learned>,
-    /// The answer, or how it ended without one.
-    pub(crate) outcome: Result<T, (Ended, Reason)>,
+/// The result of one attempt.
+pub(crate) struct AttemptResult<T = Reply> {
+    /// Where the call ran, if the response reports it.
+    pub(crate) routing: Option<RoutingInfo>,
+    /// The reply, or the failure and its cause.
+    pub(crate) outcome: Result<T, (AttemptFailure, Reason)>,
 }
 
-/// What a reply tells of the cluster.
+/// Routing information from the response headers.
 #[derive(Debug, Clone)]
-pub(crate) struct Learned {
+pub(crate) struct RoutingInfo {
     pub(crate) shard: ShardId,
     pub(crate) owner: Owner,
     pub(crate) address: Option<Address>,
 }
 
-/// Asks one node.
+/// Sends a call to one node.
 ///
 /// # Cancel safety
-/// As [`Pool::exchange`].
-pub(crate) async fn attempt(pool: &Pool, address: &Address, form: &Form, time: Duration) -> Brought {
-    let told = time - (time / GRACE_PART).min(GRACE_MAX);
-    match pool.exchange(form.request(address, told), time).await {
-        Ok(response) => sort(response, address),
-        Err(no_answer) => unanswered(no_answer, address),
+/// See [`Pool::exchange`].
+pub(crate) async fn attempt(
+    pool: &Pool,
+    address: &Address,
+    template: &RequestTemplate,
+    timeout: Duration,
+) -> AttemptResult {
+    let node_timeout = timeout - (timeout / GRACE_DIVISOR).min(GRACE_MAX);
+    match pool.exchange(template.request(address, node_timeout), timeout).await {
+        Ok(response) => classify_response(response, address),
+        Err(error) => from_transport_error(error, address),
     }
 }
 
-/// Asks one node for a feed.
+/// Opens a feed on one node.
 ///
 /// # Cancel safety
-/// As [`Pool::exchange`].
-pub(crate) async fn open(pool: &Pool, address: &Address, form: &Form, time: Duration) -> Brought<Flow> {
-    let (head, flow) = match pool.open(form.untimed(address), time).await {
+/// See [`Pool::exchange`].
+pub(crate) async fn open_feed(
+    pool: &Pool,
+    address: &Address,
+    template: &RequestTemplate,
+    timeout: Duration,
+) -> AttemptResult<BodyStream> {
+    let (head, body) = match pool.open(template.request_without_timeout(address), timeout).await {
         Ok(response) => response.into_parts(),
-        Err(no_answer) => return unanswered(no_answer, address),
+        Err(error) => return from_transport_error(error, address),
     };
     let outcome = if head.status != StatusCode::OK {
-        let (_, reason) =
-            problem(head.status, &head.headers, &flow.rest(REFUSAL_BYTES_MAX, time).await, address);
-        let (executed, lasts) = match &reason {
-            Reason::Problem(problem) => (problem.executed, LASTING.contains(&problem.code.as_str())),
+        let (_, reason) = classify_error(
+            head.status,
+            &head.headers,
+            &body.read_to_end(REJECTION_BYTES_MAX, timeout).await,
+            address,
+        );
+        let (executed, is_permanent) = match &reason {
+            Reason::Problem(problem) => (problem.executed, PERMANENT_CODES.contains(&problem.code.as_str())),
             Reason::Failure(_) => (Executed::RolledBack, true),
             _ => (Executed::No, false),
         };
-        if PASSING.contains(&head.status.as_u16()) && !lasts {
-            Err((Ended::Refused { retry_after: retry_after(&head.headers), scope: Scope::Node }, reason))
+        if TRANSIENT_STATUSES.contains(&head.status.as_u16()) && !is_permanent {
+            Err((
+                AttemptFailure::Refused {
+                    retry_after: retry_after(&head.headers),
+                    scope: RejectionScope::Node,
+                },
+                reason,
+            ))
         } else {
-            Err((Ended::Final(executed), reason))
+            Err((AttemptFailure::Final(executed), reason))
         }
     } else if media_type(&head.headers).starts_with(EVENT_STREAM) {
-        Ok(flow)
+        Ok(body)
     } else {
-        Err((Ended::Final(Executed::No), strange(address, head.status, "not an event stream")))
+        Err((
+            AttemptFailure::Final(Executed::No),
+            unexpected_response(address, head.status, "not an event stream"),
+        ))
     };
-    Brought { learned: learned(&head.headers, address), outcome }
+    AttemptResult { routing: routing_info(&head.headers, address), outcome }
 }
 
-fn unanswered<T>(no_answer: NoAnswer, address: &Address) -> Brought<T> {
+fn from_transport_error<T>(error: TransportError, address: &Address) -> AttemptResult<T> {
     let address = address.clone();
-    let outcome = Err(match no_answer {
-        NoAnswer::NotSent(words) => (Ended::NotSent, Reason::Unreachable { address, words }),
-        NoAnswer::Lost(words) => (Ended::Lost, Reason::Lost { address, words }),
+    let outcome = Err(match error {
+        TransportError::NotSent(message) => {
+            (AttemptFailure::NotSent, Reason::Unreachable { address, words: message })
+        }
+        TransportError::Lost(message) => (AttemptFailure::Lost, Reason::Lost { address, words: message }),
     });
-    Brought { learned: None, outcome }
+    AttemptResult { routing: None, outcome }
 }
 
-fn sort(response: Response<Bytes>, address: &Address) -> Brought {
+fn classify_response(response: Response<Bytes>, address: &Address) -> AttemptResult {
     let (head, body) = response.into_parts();
-    let learned = learned(&head.headers, address);
+    let routing_info = routing_info(&head.headers, address);
     if head.status != StatusCode::OK {
-        return Brought { learned, outcome: Err(problem(head.status, &head.headers, &body, address)) };
+        return AttemptResult {
+            routing: routing_info,
+            outcome: Err(classify_error(head.status, &head.headers, &body, address)),
+        };
     }
-    let outcome = match &learned {
-        Some(Learned { shard, owner, .. }) => Ok(Reply {
+    let outcome = match &routing_info {
+        Some(RoutingInfo { shard, owner, .. }) => Ok(Reply {
             place: Place {
                 node: owner.node.to_string(),
                 shard: shard.0,
                 epoch: owner.epoch.0,
-                version: number(&head.headers, "shardloom-workload-version").unwrap_or_default(),
+                version: numeric_header(&head.headers, "shardloom-workload-version").unwrap_or_default(),
             },
             replayed: head.headers.contains_key("idempotent-replayed"),
             headers: head.headers,
@@ -114,42 +143,51 @@ fn sort(response: Response<Bytes>, address: &Address) -> Brought {
             asked: address.clone(),
             attempts: 1,
         }),
-        None => Err((Ended::Lost, strange(address, head.status, "missing or invalid shard headers"))),
+        None => Err((
+            AttemptFailure::Lost,
+            unexpected_response(address, head.status, "missing or invalid shard headers"),
+        )),
     };
-    Brought { learned, outcome }
+    AttemptResult { routing: routing_info, outcome }
 }
 
-fn problem(status: StatusCode, headers: &HeaderMap, body: &Bytes, address: &Address) -> (Ended, Reason) {
+fn classify_error(
+    status: StatusCode,
+    headers: &HeaderMap,
+    body: &Bytes,
+    address: &Address,
+) -> (AttemptFailure, Reason) {
     let problem = match serde_json::from_slice::<Problem>(body) {
         Ok(problem) if media_type(headers).starts_with("application/problem+json") => problem,
-        // A proxy's words, perhaps: whether it has passed the call on, nobody knows.
-        _ => return (Ended::Lost, strange(address, status, "no problem document")),
+        // Possibly a proxy's response, so the call may or may not have been forwarded.
+        _ => return (AttemptFailure::Lost, unexpected_response(address, status, "no problem document")),
     };
-    let ended = match (problem.executed, problem.retryable) {
-        (Executed::No, true) => Ended::Refused {
+    let failure = match (problem.executed, problem.retryable) {
+        (Executed::No, true) => AttemptFailure::Refused {
             retry_after: retry_after(headers),
-            scope: if problem.code == "overloaded" { Scope::Shard } else { Scope::Node },
+            scope: if problem.code == "overloaded" { RejectionScope::Shard } else { RejectionScope::Node },
         },
-        (Executed::Unknown, _) => Ended::Lost,
-        (executed, _) => Ended::Final(executed),
+        (Executed::Unknown, _) => AttemptFailure::Lost,
+        (executed, _) => AttemptFailure::Final(executed),
     };
-    (ended, problem.into_reason())
+    (failure, problem.into_reason())
 }
 
-fn strange(address: &Address, status: StatusCode, words: &str) -> Reason {
-    Reason::Strange { address: address.clone(), status: status.as_u16(), words: words.to_owned() }
+fn unexpected_response(address: &Address, status: StatusCode, message: &str) -> Reason {
+    Reason::Strange { address: address.clone(), status: status.as_u16(), words: message.to_owned() }
 }
 
-/// Where a call ran, if the answer says it; a problem that ended it before it came to a shard does not.
-fn learned(headers: &HeaderMap, asked: &Address) -> Option<Learned> {
+/// Returns where the call ran, if the headers report it. They do not if the call failed before reaching a
+/// shard.
+fn routing_info(headers: &HeaderMap, responder: &Address) -> Option<RoutingInfo> {
     let node: NodeId = headers.get("shardloom-node")?.to_str().ok()?.parse().ok()?;
-    let shard = ShardId(u32::try_from(number(headers, "shardloom-shard")?).ok()?);
-    let epoch = Epoch(number(headers, "shardloom-epoch")?);
-    let address = headers.get(NODE_HTTP).and_then(|told| told.to_str().ok());
-    Some(Learned {
+    let shard = ShardId(u32::try_from(numeric_header(headers, "shardloom-shard")?).ok()?);
+    let epoch = Epoch(numeric_header(headers, "shardloom-epoch")?);
+    let address = headers.get(NODE_HTTP).and_then(|value| value.to_str().ok());
+    Some(RoutingInfo {
         shard,
         owner: Owner { node, epoch },
-        address: address.and_then(|told| asked.of_peer(told)),
+        address: address.and_then(|value| responder.peer_address(value)),
     })
 }
 
@@ -158,9 +196,9 @@ fn media_type(headers: &HeaderMap) -> &str {
 }
 
 fn retry_after(headers: &HeaderMap) -> Duration {
-    Duration::from_secs(number(headers, RETRY_AFTER.as_str()).unwrap_or(0))
+    Duration::from_secs(numeric_header(headers, RETRY_AFTER.as_str()).unwrap_or(0))
 }
 
-fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
+fn numeric_header(headers: &HeaderMap, name: &str) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! How a client is made.
+//! Client construction and settings.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use shardloom_sharding::ids::{NodeId, ParseIdError};
 
 use crate::address::{Address, AddressError};
 use crate::client::{Client, Settings};
-use crate::directory::Directory;
-use crate::known::{MapReader, Shared};
+use crate::map_fetcher::MapFetcher;
 use crate::pool::Pool;
+use crate::routing::{MapRefresher, SharedRouting};
 
-/// A call's time, where it has none of its own: what a node gives it, too.
+/// Default deadline of a call. It equals the node's default.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Attempts of a call: enough for each of a few nodes and an election, too few to be a burden.
+/// Default attempts per call: enough to try a few nodes and outlast an election, without adding much load.
 const ATTEMPTS_MAX: u32 = 8;
-/// How long a node may keep a call that can be sent to another one: longer than the cluster takes to replace a node that died.
+/// Default timeout of an attempt that can be retried on another node. It is longer than a failover.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The settings of a [`Client`].
+/// A builder for a [`Client`].
 #[derive(Debug)]
 pub struct Builder {
     nodes: Vec<String>,
@@ -30,37 +30,37 @@ pub struct Builder {
     attempt_time_max: Duration,
 }
 
-/// A client cannot be made.
+/// The error returned when a client cannot be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
-    /// A text is not the address of a node.
+    /// A node address is invalid.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// A text is not the id of a node.
+    /// A node ID is invalid.
     #[error(transparent)]
     Node(#[from] ParseIdError),
-    /// There is nobody to ask.
+    /// No node was given.
     #[error("at least one node URL is required")]
     NoNodes,
-    /// Nobody can be reached by this scheme.
+    /// The connector does not support the scheme of this address.
     #[error("{0} requires `Builder::connector`: the default connector supports only http")]
     Scheme(Address),
-    /// The token has characters that no token has.
+    /// The token contains invalid characters.
     #[error("the token contains invalid characters")]
     Token,
 }
 
 impl Client {
-    /// A client of the cluster that these nodes belong to, with the usual settings.
+    /// Creates a client with default settings for the cluster that `nodes` belong to.
     ///
     /// # Errors
-    /// If there is none, or one is not an address.
+    /// Fails if `nodes` is empty or contains an invalid address.
     pub fn open<T: Into<String>>(nodes: impl IntoIterator<Item = T>) -> Result<Client, BuildError> {
         nodes.into_iter().fold(Client::builder(), |builder, node| builder.node(node)).build()
     }
 
-    /// A client with settings of its own.
+    /// Returns a builder for a client with custom settings.
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -79,68 +79,70 @@ impl Builder {
         }
     }
 
-    /// Asks this node, `http://HOST:PORT`. One is enough; with several, the death of one does not matter.
+    /// Adds a node, as `http://HOST:PORT`. One is enough, but with several the client survives a node
+    /// failure.
     #[must_use]
     pub fn node(mut self, address: impl Into<String>) -> Builder {
         self.nodes.push(address.into());
         self
     }
 
-    /// Asks this node, whose id is known (`shardloom nodes` shows it): its shards are then called directly, without any
-    /// token, at this address even if the cluster knows another.
+    /// Adds a node with a known ID (see `shardloom nodes`). Calls for its shards then go directly to this
+    /// address, even if the cluster advertises another one. No token is required.
     #[must_use]
     pub fn named_node(mut self, id: impl Into<String>, address: impl Into<String>) -> Builder {
         self.named.push((id.into(), address.into()));
         self
     }
 
-    /// Reads the shard map with the admin token, so that owners are called directly from the first call on. It is sent to the nodes that were
-    /// given, in the clear over `http`; calls never carry it.
+    /// Sets the admin token, which lets the client fetch the shard map and call owners directly from the
+    /// first call. The token is sent to the configured nodes, in plain text over `http`. Calls never include
+    /// it.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Builder {
         self.token = Some(token.into());
         self
     }
 
-    /// Gives each call so much time, all attempts together.
+    /// Sets the default deadline of a call, across all attempts.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Builder {
         self.deadline = deadline;
         self
     }
 
-    /// Sends a call at most so often.
+    /// Sets the maximum number of attempts per call.
     #[must_use]
     pub fn attempts(mut self, attempts_max: u32) -> Builder {
         self.attempts_max = attempts_max.max(1);
         self
     }
 
-    /// Asks another node after so long (3 s if nothing is set) where the call has an idempotency key and time left: the node may hang. For
-    /// workloads that take longer than that, let it be longer.
+    /// Sets how long to wait for a node that may have hung before trying another one (default: 3 s). Applies
+    /// to calls that have an idempotency key and time left. Raise it for workloads that take longer.
     #[must_use]
     pub fn attempt_time(mut self, attempt_time_max: Duration) -> Builder {
         self.attempt_time_max = attempt_time_max;
         self
     }
 
-    /// Makes connections by this connector: one with TLS, for `https`.
+    /// Sets a custom connector, such as a TLS connector for `https`.
     #[must_use]
     pub fn connector<C: Connect + Clone + Send + Sync + 'static>(mut self, connector: C) -> Builder {
-        self.pool = Some(Pool::of(connector));
+        self.pool = Some(Pool::with_connector(connector));
         self
     }
 
-    /// Makes the client; it asks nobody yet.
+    /// Builds the client. No request is sent yet.
     ///
     /// # Errors
-    /// If something that was given is not what it should be.
+    /// Fails if a setting is invalid.
     pub fn build(self) -> Result<Client, BuildError> {
         let mut nodes = self.nodes.iter().map(|text| text.parse()).collect::<Result<Vec<Address>, _>>()?;
-        let known = Shared::default();
+        let routing = SharedRouting::default();
         for (id, address) in &self.named {
             let (id, address): (NodeId, Address) = (id.parse()?, address.parse()?);
-            known.lock().owners.name(id, address.clone());
+            routing.lock().owners.pin_address(id, address.clone());
             nodes.push(address);
         }
         if nodes.is_empty() {
@@ -152,14 +154,14 @@ impl Builder {
         let pool = self.pool.unwrap_or_else(Pool::plain);
         let map = match &self.token {
             Some(token) => {
-                let directory = Directory::new(pool.clone(), nodes.clone(), token);
-                Some(MapReader::new(directory.ok_or(BuildError::Token)?, known.clone()))
+                let fetcher = MapFetcher::new(pool.clone(), nodes.clone(), token);
+                Some(MapRefresher::new(fetcher.ok_or(BuildError::Token)?, routing.clone()))
             }
             None => None,
         };
         let Builder { deadline, attempts_max, attempt_time_max, .. } = self;
         let settings = Settings { nodes, deadline, attempts_max, attempt_time_max };
-        Ok(Client::new(settings, pool, known, map))
+        Ok(Client::new(settings, pool, routing, map))
     }
 }
 
@@ -168,12 +170,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_a_client_is_told_at_once() {
-        let wrong = |builder: Builder| builder.build().unwrap_err();
-        assert_eq!(wrong(Builder::new()), BuildError::NoNodes);
-        assert!(matches!(wrong(Builder::new().node("a b")), BuildError::Address(_)));
-        assert!(matches!(wrong(Builder::new().named_node("1", "a:1")), BuildError::Node(_)));
-        assert!(matches!(wrong(Builder::new().node("https://a:1")), BuildError::Scheme(_)));
-        assert_eq!(wrong(Builder::new().node("a:1").token("line\nfeed")), BuildError::Token);
+    fn rejects_invalid_settings() {
+        let build_error = |builder: Builder| builder.build().unwrap_err();
+        assert_eq!(build_error(Builder::new()), BuildError::NoNodes);
+        assert!(matches!(build_error(Builder::new().node("a b")), BuildError::Address(_)));
+        assert!(matches!(build_error(Builder::new().named_node("1", "a:1")), BuildError::Node(_)));
+        assert!(matches!(build_error(Builder::new().node("https://a:1")), BuildError::Scheme(_)));
+        assert_eq!(build_error(Builder::new().node("a:1").token("line\nfeed")), BuildError::Token);
     }
 }

@@ -1,4 +1,4 @@
-//! A call before it is made, and its reply.
+//! Call and reply types.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -13,21 +13,21 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::address::Address;
 use crate::error::CallError;
 
-/// What is percent-encoded in a path. Dots are, too, so that no proxy takes a key for a way up.
+/// Characters that are percent-encoded in a path. Dots are included so that no proxy treats a key as `..`.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
 
-/// Who asks twice under the same key is answered once.
+/// Requests with the same key are executed once.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// How long the node may take, in milliseconds.
+/// The node's time limit, in milliseconds.
 const TIMEOUT_MS: HeaderName = HeaderName::from_static("shardloom-timeout-ms");
-/// Behind which event a feed goes on.
+/// The event after which a feed resumes.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// The media type of a feed.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
-/// A call of a workload's handler.
+/// A call to a workload's handler.
 ///
-/// It may be made any number of times; all of them are under the same idempotency key, if it has one.
+/// A `Call` can be sent any number of times. If it has an idempotency key, every send uses that key.
 ///
 /// ```
 /// use std::time::Duration;
@@ -52,7 +52,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// A call of a workload for a key: no method, no body.
+    /// Creates a call to `workload` for `key`, with no method and no body.
     pub fn new(workload: impl Into<String>, key: impl Into<String>) -> Call {
         Call {
             workload: workload.into(),
@@ -65,29 +65,29 @@ impl Call {
         }
     }
 
-    /// Asks for this operation.
+    /// Sets the method.
     #[must_use]
     pub fn method(mut self, method: impl Into<String>) -> Call {
         self.method = method.into();
         self
     }
 
-    /// Sends these bytes.
+    /// Sets the body.
     #[must_use]
     pub fn body(mut self, body: impl Into<Bytes>) -> Call {
         self.body = body.into();
         self
     }
 
-    /// Sends this header too.
+    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Call {
         self.headers.push((name.into(), value.into()));
         self
     }
 
-    /// Makes the call at most once, however often it is sent: under a new random idempotency key. Only such a call is sent again where an
-    /// earlier attempt may have run.
+    /// Sets a new random idempotency key, so that the call executes at most once however often it is sent.
+    /// Only calls with an idempotency key are retried after an attempt that may have run.
     #[must_use]
     pub fn idempotent(self) -> Call {
         let mut bytes = [0; 16];
@@ -99,121 +99,122 @@ impl Call {
         self.idempotent_under(key)
     }
 
-    /// Makes the call at most once, under a key of the caller's own: 1 to 255 bytes, which no other request for the same workload and key
-    /// may have.
+    /// Sets the idempotency key, so that the call executes at most once. The key must be 1 to 255 bytes, and
+    /// unique among requests for the same workload and key.
     #[must_use]
     pub fn idempotent_under(mut self, key: impl Into<String>) -> Call {
         self.idempotency_key = Some(key.into());
         self
     }
 
-    /// Gives the call so much time, all attempts together; the client's own default otherwise.
+    /// Sets the deadline across all attempts, overriding the client's default.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Call {
         self.deadline = Some(deadline);
         self
     }
 
-    /// The idempotency key, if there is one.
+    /// Returns the idempotency key, if any.
     pub fn idempotency_key(&self) -> Option<&str> {
         self.idempotency_key.as_deref()
     }
 
-    /// The call as it is sent, without an address and a time.
-    pub(crate) fn form(&self) -> Result<Form, CallError> {
+    /// Encodes the call as a request without an address or a timeout.
+    pub(crate) fn to_template(&self) -> Result<RequestTemplate, CallError> {
         let encoded = |text| utf8_percent_encode(text, ENCODED);
         let mut path = format!("/v1/call/{}/{}", encoded(&self.workload), encoded(&self.key));
         if !self.method.is_empty() {
-            write!(path, "?method={}", encoded(&self.method)).map_err(CallError::unfit)?;
+            write!(path, "?method={}", encoded(&self.method)).map_err(CallError::invalid_call)?;
         }
         let mut headers = HeaderMap::with_capacity(self.headers.len() + 2);
         for (name, value) in &self.headers {
-            let name = HeaderName::try_from(name).map_err(CallError::unfit)?;
-            headers.append(name, HeaderValue::try_from(value).map_err(CallError::unfit)?);
+            let name = HeaderName::try_from(name).map_err(CallError::invalid_call)?;
+            headers.append(name, HeaderValue::try_from(value).map_err(CallError::invalid_call)?);
         }
         if let Some(key) = &self.idempotency_key {
-            headers.insert(IDEMPOTENCY_KEY, HeaderValue::try_from(key).map_err(CallError::unfit)?);
+            headers.insert(IDEMPOTENCY_KEY, HeaderValue::try_from(key).map_err(CallError::invalid_call)?);
         }
-        let path = PathAndQuery::try_from(path).map_err(CallError::unfit)?;
-        Ok(Form { method: Method::POST, path, headers, body: self.body.clone() })
+        let path = PathAndQuery::try_from(path).map_err(CallError::invalid_call)?;
+        Ok(RequestTemplate { method: Method::POST, path, headers, body: self.body.clone() })
     }
 
-    /// The same as a question, which needs no idempotency key.
-    pub(crate) fn question(&self) -> Result<Form, CallError> {
+    /// Encodes the call as a query, which needs no idempotency key.
+    pub(crate) fn to_query_template(&self) -> Result<RequestTemplate, CallError> {
         if !self.body.is_empty() {
-            return Err(CallError::unfit("a query cannot have a body"));
+            return Err(CallError::invalid_call("a query cannot have a body"));
         }
-        let mut form = Form { method: Method::GET, ..self.form()? };
-        form.headers.remove(IDEMPOTENCY_KEY);
-        Ok(form)
+        let mut template = RequestTemplate { method: Method::GET, ..self.to_template()? };
+        template.headers.remove(IDEMPOTENCY_KEY);
+        Ok(template)
     }
 }
 
-/// A call as it is sent, to whomever.
+/// An encoded call that can be sent to any node.
 #[derive(Debug, Clone)]
-pub(crate) struct Form {
+pub(crate) struct RequestTemplate {
     method: Method,
     path: PathAndQuery,
     headers: HeaderMap,
     body: Bytes,
 }
 
-impl Form {
-    /// The question as one that opens a feed, behind this id if there is one.
-    pub(crate) fn of_feed(mut self, after: Option<&str>) -> Result<Form, CallError> {
+impl RequestTemplate {
+    /// Turns the query into a subscription, resuming after the event ID `after` if given.
+    pub(crate) fn into_feed(mut self, after: Option<&str>) -> Result<RequestTemplate, CallError> {
         self.headers.insert(ACCEPT, HeaderValue::from_static(EVENT_STREAM));
         self.headers.remove(LAST_EVENT_ID);
         if let Some(id) = after {
-            self.headers.insert(LAST_EVENT_ID, HeaderValue::try_from(id).map_err(CallError::unfit)?);
+            self.headers.insert(LAST_EVENT_ID, HeaderValue::try_from(id).map_err(CallError::invalid_call)?);
         }
         Ok(self)
     }
 
-    /// The request to one node, which may take so long.
-    pub(crate) fn request(&self, address: &Address, time: Duration) -> Request<Full<Bytes>> {
-        let mut request = self.untimed(address);
-        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
+    /// Builds the request for one node, with a timeout.
+    pub(crate) fn request(&self, address: &Address, timeout: Duration) -> Request<Full<Bytes>> {
+        let mut request = self.request_without_timeout(address);
+        let ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).max(1);
         request.headers_mut().insert(TIMEOUT_MS, HeaderValue::from(ms));
         request
     }
 
-    /// The request to one node, which takes as long as it sees fit.
-    pub(crate) fn untimed(&self, address: &Address) -> Request<Full<Bytes>> {
+    /// Builds the request for one node, without a timeout header.
+    pub(crate) fn request_without_timeout(&self, address: &Address) -> Request<Full<Bytes>> {
         let mut request = Request::new(Full::new(self.body.clone()));
         *request.method_mut() = self.method.clone();
-        *request.uri_mut() = address.at(self.path.clone());
+        *request.uri_mut() = address.url(self.path.clone());
         *request.headers_mut() = self.headers.clone();
         request
     }
 }
 
-/// What the workload has answered.
+/// A workload's reply.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Reply {
-    /// Its headers, and those of the node.
+    /// The headers set by the workload and by the node.
     pub headers: HeaderMap,
-    /// Its bytes.
+    /// The response body.
     pub body: Bytes,
-    /// Where it ran.
+    /// Where the call ran.
     pub place: Place,
-    /// Whether the reply was made for an earlier request under the same idempotency key.
+    /// Whether this is the stored reply to an earlier request with the same idempotency key.
     pub replayed: bool,
-    /// The node that was asked; another one than that which ran it, if the call was forwarded.
+    /// The node that the request was sent to. It differs from the node that ran the call if the call was
+    /// forwarded.
     pub asked: Address,
-    /// How many attempts it took.
+    /// The number of attempts made.
     pub attempts: u32,
 }
 
-/// Where a call ran.
+/// The node, shard and workload version that ran a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Place {
-    /// The node: 16 hexadecimal digits.
+    /// The node ID, as 16 hexadecimal digits.
     pub node: String,
-    /// The shard.
+    /// The shard number.
     pub shard: u32,
-    /// The epoch under which the node owned it.
+    /// The epoch in which the node owned the shard.
     pub epoch: u64,
     /// The version of the workload.
     pub version: u64,
@@ -225,11 +226,11 @@ mod tests {
 
     fn request(call: &Call) -> Request<Full<Bytes>> {
         let address = "http://127.0.0.1:1".parse().unwrap();
-        call.form().unwrap().request(&address, Duration::from_millis(1_500))
+        call.to_template().unwrap().request(&address, Duration::from_millis(1_500))
     }
 
     #[test]
-    fn a_key_of_any_characters_stays_one_segment_of_the_path() {
+    fn key_is_one_path_segment() {
         let call = Call::new("w", "a/b?c d%é..").method("get it");
         let uri = request(&call).uri().to_string();
         assert_eq!(uri, "http://127.0.0.1:1/v1/call/w/a%2Fb%3Fc%20d%25%C3%A9%2E%2E?method=get%20it");
@@ -237,12 +238,12 @@ mod tests {
     }
 
     #[test]
-    fn the_node_is_told_how_long_it_may_take() {
+    fn sends_timeout_header() {
         assert_eq!(request(&Call::new("w", "k")).headers()[TIMEOUT_MS], "1500");
     }
 
     #[test]
-    fn an_idempotent_call_keeps_its_key_and_another_has_another() {
+    fn idempotency_key_is_stable_and_unique() {
         let call = Call::new("w", "k").idempotent();
         let key = call.idempotency_key().unwrap();
         assert_eq!(key.len(), 32);
@@ -253,9 +254,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_header_is_not_sent() {
+    fn rejects_invalid_headers() {
         let wrong = Call::new("w", "k").header("bad name", "x");
-        assert_eq!(wrong.form().unwrap_err().executed, crate::Executed::No);
-        assert!(Call::new("w", "k").idempotent_under("line\nfeed").form().is_err());
+        assert_eq!(wrong.to_template().unwrap_err().executed, crate::Executed::No);
+        assert!(Call::new("w", "k").idempotent_under("line\nfeed").to_template().is_err());
     }
 }

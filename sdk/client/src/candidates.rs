@@ -1,68 +1,71 @@
-//! Whom to ask, in which order: the owner, then any other node; last those that could not be reached a short while ago.
+//! Node selection: the owner first, then the other nodes, and recently unreachable nodes last.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use crate::address::Address;
 
-/// How long a node is passed over after it could not be reached once.
-const REST_MIN: Duration = Duration::from_millis(500);
-/// How long at most.
-const REST_MAX: Duration = Duration::from_secs(10);
-/// Nodes of one call's round at most: one after the other costs a time-out each.
-const ASKED_MAX: usize = 16;
+/// Cooldown after the first failure to reach a node.
+const COOLDOWN_MIN: Duration = Duration::from_millis(500);
+const COOLDOWN_MAX: Duration = Duration::from_secs(10);
+/// Maximum nodes per round, since each one can cost a timeout.
+const CANDIDATES_MAX: usize = 16;
 
-/// Nodes that could not be reached.
+/// Cooldowns of recently unreachable nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Rests {
-    resting: HashMap<Address, Rest>,
+pub(crate) struct Cooldowns {
+    by_address: HashMap<Address, Cooldown>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Rest {
+struct Cooldown {
     until: Instant,
-    time: Duration,
+    duration: Duration,
 }
 
-impl Rests {
-    /// A node cannot be reached: it rests, twice as long as the last time.
-    pub(crate) fn unreachable(&mut self, address: &Address, now: Instant) {
-        let time = self.resting.get(address).map_or(REST_MIN, |rest| (rest.time * 2).min(REST_MAX));
-        self.resting.insert(address.clone(), Rest { until: now + time, time });
+impl Cooldowns {
+    /// Starts a cooldown for the node, twice as long as its previous one.
+    pub(crate) fn mark_unreachable(&mut self, address: &Address, now: Instant) {
+        let duration = self
+            .by_address
+            .get(address)
+            .map_or(COOLDOWN_MIN, |cooldown| (cooldown.duration * 2).min(COOLDOWN_MAX));
+        self.by_address.insert(address.clone(), Cooldown { until: now + duration, duration });
     }
 
-    /// A node has answered.
-    pub(crate) fn reached(&mut self, address: &Address) {
-        // Nearly always there is none, and the look-up is not needed.
-        if !self.resting.is_empty() {
-            self.resting.remove(address);
+    /// Clears the node's cooldown.
+    pub(crate) fn mark_reachable(&mut self, address: &Address) {
+        // Skip the lookup in the common case.
+        if !self.by_address.is_empty() {
+            self.by_address.remove(address);
         }
     }
 
-    fn rests(&self, address: &Address, now: Instant) -> bool {
-        self.resting.get(address).is_some_and(|rest| rest.until > now)
+    fn is_cooling_down(&self, address: &Address, now: Instant) -> bool {
+        self.by_address.get(address).is_some_and(|cooldown| cooldown.until > now)
     }
 
-    /// The nodes to ask, each once: the owner first, the others from the `turn`-th on, so that calls are spread over them.
+    /// Returns the nodes to try, without duplicates: the owner, then the others starting at index `rotation`
+    /// to spread the load.
     pub(crate) fn order<'a>(
         &self,
         owner: Option<&'a Address>,
         others: &[&'a Address],
-        turn: usize,
+        rotation: usize,
         now: Instant,
     ) -> Vec<Address> {
-        let start = turn.checked_rem(others.len()).unwrap_or(0);
+        let start = rotation.checked_rem(others.len()).unwrap_or(0);
         let (before, after) = others.split_at(start);
         let all = owner.into_iter().chain(after.iter().copied()).chain(before.iter().copied());
         let (mut order, mut last): (Vec<Address>, Vec<Address>) = (Vec::new(), Vec::new());
         for address in all {
-            let list = if self.rests(address, now) { &mut last } else { &mut order };
+            let list = if self.is_cooling_down(address, now) { &mut last } else { &mut order };
             if !list.contains(address) {
                 list.push(address.clone());
             }
         }
         order.append(&mut last);
-        order.truncate(ASKED_MAX);
+        order.truncate(CANDIDATES_MAX);
         order
     }
 }
@@ -76,27 +79,27 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_is_asked_first_and_the_others_in_turn() {
-        let (rests, now) = (Rests::default(), Instant::now());
+    fn owner_first_then_round_robin() {
+        let (cooldowns, now) = (Cooldowns::default(), Instant::now());
         let [a, b, c] = [1, 2, 3].map(address);
         let others = [&a, &b, &c];
-        assert_eq!(rests.order(Some(&b), &others, 0, now), [b.clone(), a.clone(), c.clone()]);
-        assert_eq!(rests.order(None, &others, 4, now), [b.clone(), c.clone(), a.clone()]);
-        assert_eq!(rests.order(None, &[], 4, now), []);
+        assert_eq!(cooldowns.order(Some(&b), &others, 0, now), [b.clone(), a.clone(), c.clone()]);
+        assert_eq!(cooldowns.order(None, &others, 4, now), [b.clone(), c.clone(), a.clone()]);
+        assert_eq!(cooldowns.order(None, &[], 4, now), []);
     }
 
     #[test]
-    fn a_node_that_cannot_be_reached_is_asked_last_for_a_while_that_grows() {
-        let (mut rests, now) = (Rests::default(), Instant::now());
+    fn unreachable_node_has_growing_cooldown() {
+        let (mut cooldowns, now) = (Cooldowns::default(), Instant::now());
         let [a, b] = [1, 2].map(address);
-        let first = |rests: &Rests, now| rests.order(Some(&a), &[&a, &b], 0, now)[0].clone();
-        rests.unreachable(&a, now);
-        assert_eq!(first(&rests, now), b);
-        assert_eq!(first(&rests, now + REST_MIN), a);
-        rests.unreachable(&a, now);
-        assert_eq!(first(&rests, now + REST_MIN), b);
-        assert_eq!(first(&rests, now + REST_MIN * 2), a);
-        rests.reached(&a);
-        assert_eq!(first(&rests, now), a);
+        let first = |cooldowns: &Cooldowns, now| cooldowns.order(Some(&a), &[&a, &b], 0, now)[0].clone();
+        cooldowns.mark_unreachable(&a, now);
+        assert_eq!(first(&cooldowns, now), b);
+        assert_eq!(first(&cooldowns, now + COOLDOWN_MIN), a);
+        cooldowns.mark_unreachable(&a, now);
+        assert_eq!(first(&cooldowns, now + COOLDOWN_MIN), b);
+        assert_eq!(first(&cooldowns, now + COOLDOWN_MIN * 2), a);
+        cooldowns.mark_reachable(&a);
+        assert_eq!(first(&cooldowns, now), a);
     }
 }

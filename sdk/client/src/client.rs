@@ -1,23 +1,24 @@
-//! The client: asks the owner, or any other node, until there is an answer or the deadline has come.
+//! The client's retry loop: tries the owner, then other nodes, until a reply arrives or the deadline passes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::address::Address;
-use crate::attempt::{Brought, attempt};
-use crate::call::{Call, Form, Reply};
-use crate::directory::MapError;
+use crate::attempt::{AttemptResult, attempt};
+use crate::call::{Call, Reply, RequestTemplate};
 use crate::error::{CallError, Executed, Reason};
-use crate::known::{MapReader, Shared, all};
+use crate::map_fetcher::MapError;
 use crate::pool::Pool;
-use crate::retry::{Moment, Next, Repeat, Retry};
+use crate::retry::{RetryContext, RetryDecision, RetrySafety, RetryState};
+use crate::routing::{MapRefresher, SharedRouting, all_addresses};
 
-/// Calls the workloads of one cluster. A copy is cheap, and shares connections and what was learned.
+/// A client for the workloads of one cluster. Clones are cheap, and share connections and routing state.
 ///
-/// It learns from each reply which node owns the key's shard, and calls that node directly where it knows its address: from the map that a
-/// [token](crate::Builder::token) opens, from [`named_node`](crate::Builder::named_node), or from a reply that names it. Otherwise it asks
-/// the nodes in turn; each of them passes calls on.
+/// The client learns from each reply which node owns the key's shard, and calls that node directly if it
+/// knows its address. Addresses come from the shard map (which requires a [token](crate::Builder::token)),
+/// from [`named_node`](crate::Builder::named_node), or from a reply. Otherwise it tries the nodes
+/// round-robin, since any node forwards calls.
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -27,12 +28,12 @@ pub struct Client {
 struct Inner {
     settings: Settings,
     pool: Pool,
-    known: Shared,
-    map: Option<MapReader>,
-    turn: AtomicUsize,
+    routing: SharedRouting,
+    map: Option<MapRefresher>,
+    rotation: AtomicUsize,
 }
 
-/// What a client was told.
+/// A client's configuration.
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) nodes: Vec<Address>,
@@ -42,124 +43,144 @@ pub(crate) struct Settings {
 }
 
 impl Client {
-    pub(crate) fn new(settings: Settings, pool: Pool, known: Shared, map: Option<MapReader>) -> Client {
-        Client { inner: Arc::new(Inner { settings, pool, known, map, turn: AtomicUsize::new(0) }) }
+    pub(crate) fn new(
+        settings: Settings,
+        pool: Pool,
+        routing: SharedRouting,
+        map: Option<MapRefresher>,
+    ) -> Client {
+        Client { inner: Arc::new(Inner { settings, pool, routing, map, rotation: AtomicUsize::new(0) }) }
     }
 
-    /// Reads the shard map now. It is read by itself, too, as calls need it; this is for whoever wants the first call to be direct.
+    /// Fetches the shard map now, so that even the first call goes directly to the owner. The client also
+    /// fetches it automatically when calls need it.
     ///
     /// # Errors
-    /// If the client has no token, or no node gives the map.
+    /// Fails if the client has no token or no node returns the map.
     ///
     /// # Cancel safety
-    /// It only reads: it may be dropped at any time.
+    /// This method is cancel safe: it only reads.
     pub async fn read_map(&self) -> Result<(), MapError> {
-        self.inner.map.as_ref().ok_or(MapError::NoToken)?.read().await
+        self.inner.map.as_ref().ok_or(MapError::NoToken)?.refresh().await
     }
 
-    /// Makes a call, several times if need be: see the [crate](crate) for when it is sent again.
+    /// Sends a call, retrying as described in the [crate documentation](crate#retries).
     ///
     /// # Errors
-    /// The workload's own failure, or why there is no answer; [`CallError::executed`] says what became of the call.
+    /// Returns the workload's own failure, or the reason why there is no reply. [`CallError::executed`]
+    /// reports whether the call ran.
     ///
     /// # Cancel safety
-    /// Dropping the future ends the attempts and closes the connection that waits for an answer. The call may have been carried out, or may yet
-    /// be: nobody will tell. To find out, make it [`Call::idempotent`], keep it, and make it again. The client itself, and all of its other
-    /// calls, are as before.
+    /// Dropping the future stops the attempts and closes the connection that is waiting for a reply. The call
+    /// may have executed, or may still execute. To learn the outcome, make the call [`Call::idempotent`],
+    /// keep it, and send it again. The client and its other calls are unaffected.
     pub async fn call(&self, call: &Call) -> Result<Reply, CallError> {
-        let repeat = if call.idempotency_key().is_some() { Repeat::Safe } else { Repeat::Unsafe };
-        self.send(call, &call.form()?, repeat).await
+        let idempotence =
+            if call.idempotency_key().is_some() { RetrySafety::Safe } else { RetrySafety::Unsafe };
+        self.send(call, &call.to_template()?, idempotence).await
     }
 
-    /// Asks a question: a call that may not write, and waits for no other. It is routed like a call, and always safe to send again.
+    /// Sends a query: a read-only call that does not wait for other calls. It is routed like a call, and is
+    /// always safe to retry.
     ///
     /// # Errors
-    /// As [`Client::call`], but never with [`Executed::Unknown`]. A call with a body is no question.
+    /// Same as [`Client::call`], but never with [`Executed::Unknown`]. Fails if the call has a body.
     ///
     /// # Cancel safety
-    /// It only reads: it may be dropped at any time.
-    pub async fn ask(&self, question: &Call) -> Result<Reply, CallError> {
-        self.send(question, &question.question()?, Repeat::Safe).await.map_err(CallError::of_question)
+    /// This method is cancel safe: it only reads.
+    pub async fn ask(&self, query: &Call) -> Result<Reply, CallError> {
+        self.send(query, &query.to_query_template()?, RetrySafety::Safe).await.map_err(CallError::for_query)
     }
 
-    async fn send(&self, call: &Call, form: &Form, repeat: Repeat) -> Result<Reply, CallError> {
+    async fn send(
+        &self,
+        call: &Call,
+        template: &RequestTemplate,
+        idempotence: RetrySafety,
+    ) -> Result<Reply, CallError> {
         let inner = &*self.inner;
-        let whole = call.deadline.unwrap_or(inner.settings.deadline);
-        let deadline = Instant::now() + whole;
-        let mut retry = Retry::new(repeat, inner.settings.attempts_max, inner.settings.attempt_time_max);
+        let timeout = call.deadline.unwrap_or(inner.settings.deadline);
+        let deadline = Instant::now() + timeout;
+        let mut retry =
+            RetryState::new(idempotence, inner.settings.attempts_max, inner.settings.attempt_time_max);
         let mut attempts = 0;
         loop {
-            let order = self.order(call);
+            let order = self.candidates(call);
             for (index, address) in order.iter().enumerate() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
-                    let executed = retry.sum_up(Executed::No);
-                    return Err(CallError { reason: Reason::Deadline(whole), executed });
+                    let executed = retry.overall_outcome(Executed::No);
+                    return Err(CallError { reason: Reason::Deadline(timeout), executed });
                 }
                 attempts += 1;
-                let brought = attempt(&inner.pool, address, form, retry.attempt_time(left)).await;
-                self.learn(call, address, &brought);
-                let (ended, reason) = match brought.outcome {
+                let result = attempt(&inner.pool, address, template, retry.attempt_time(left)).await;
+                self.record_attempt(call, address, &result);
+                let (failure, reason) = match result.outcome {
                     Ok(reply) => return Ok(Reply { attempts, ..reply }),
-                    Err(unanswered) => unanswered,
+                    Err(error) => error,
                 };
-                let moment = Moment {
+                let context = RetryContext {
                     nodes_left: order.len() - index - 1,
                     time_left: deadline.saturating_duration_since(Instant::now()),
-                    // Without random numbers all clients would come back at once, which still is better than not at all.
-                    dice: getrandom::u32().unwrap_or_default(),
+                    // Without randomness there is no jitter, which is still better than not retrying.
+                    random: getrandom::u32().unwrap_or_default(),
                 };
-                match retry.after(ended, moment) {
-                    Next::Elsewhere => {}
-                    Next::Pause(pause) => {
+                match retry.decide(failure, context) {
+                    RetryDecision::Elsewhere => {}
+                    RetryDecision::Pause(pause) => {
                         tokio::time::sleep(pause).await;
                         break;
                     }
-                    Next::Stop(executed) => return Err(CallError { reason, executed }),
+                    RetryDecision::Stop(executed) => return Err(CallError { reason, executed }),
                 }
             }
         }
     }
 
-    /// Where the owner of a workload's key answers, as far as the client knows: whom the next call for it asks first.
+    /// Returns the address of the key's owner, if known. The next call for the key tries it first.
     pub fn owner(&self, workload: &str, key: &str) -> Option<Address> {
-        self.inner.known.lock().owners.owner_address(workload, key).cloned()
+        self.inner.routing.lock().owners.owner_address(workload, key).cloned()
     }
 
     pub(crate) fn pool(&self) -> &Pool {
         &self.inner.pool
     }
 
-    /// Whom to ask, in which order.
-    pub(crate) fn order(&self, call: &Call) -> Vec<Address> {
-        let turn = self.inner.turn.fetch_add(1, Ordering::Relaxed);
+    /// Returns the nodes to try, in order.
+    pub(crate) fn candidates(&self, call: &Call) -> Vec<Address> {
+        let rotation = self.inner.rotation.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
-        let known = self.inner.known.lock();
-        let owner = known.owners.owner_address(&call.workload, &call.key);
+        let routing = self.inner.routing.lock();
+        let owner = routing.owners.owner_address(&call.workload, &call.key);
         if let (None, Some(map)) = (owner, &self.inner.map) {
-            map.read_soon(now);
+            map.request_refresh(now);
         }
-        known.rests.order(owner, &all(&self.inner.settings.nodes, &known.owners), turn, now)
+        routing.cooldowns.order(
+            owner,
+            &all_addresses(&self.inner.settings.nodes, &routing.owners),
+            rotation,
+            now,
+        )
     }
 
-    /// Takes note of what an attempt tells about the cluster.
-    pub(crate) fn learn<T>(&self, call: &Call, address: &Address, brought: &Brought<T>) {
+    /// Updates the routing state from the result of an attempt.
+    pub(crate) fn record_attempt<T>(&self, call: &Call, address: &Address, result: &AttemptResult<T>) {
         let now = Instant::now();
-        let mut known = self.inner.known.lock();
-        match &brought.outcome {
+        let mut routing = self.inner.routing.lock();
+        match &result.outcome {
             Err((_, Reason::Unreachable { .. } | Reason::Lost { .. })) => {
-                known.rests.unreachable(address, now);
+                routing.cooldowns.mark_unreachable(address, now);
                 if let Some(map) = &self.inner.map {
-                    map.read_soon(now);
+                    map.request_refresh(now);
                 }
             }
-            Ok(_) | Err(_) => known.rests.reached(address),
+            Ok(_) | Err(_) => routing.cooldowns.mark_reachable(address),
         }
-        let Some(learned) = &brought.learned else { return };
-        if let Some(address) = &learned.address {
-            known.owners.note_address(learned.owner.node, address.clone());
+        let Some(routing_info) = &result.routing else { return };
+        if let Some(address) = &routing_info.address {
+            routing.owners.record_address(routing_info.owner.node, address.clone());
         }
-        known.owners.note_owner(learned.shard, learned.owner);
-        known.owners.note_shard(&call.workload, &call.key, learned.shard);
+        routing.owners.record_owner(routing_info.shard, routing_info.owner);
+        routing.owners.record_shard(&call.workload, &call.key, routing_info.shard);
     }
 }

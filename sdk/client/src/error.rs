@@ -1,4 +1,4 @@
-//! Why a call has no reply, and what became of it.
+//! Call errors, and whether a failed call executed.
 
 use std::time::Duration;
 
@@ -6,108 +6,108 @@ use serde::Deserialize;
 
 use crate::address::Address;
 
-/// What became of a call that has no reply.
+/// Whether a failed call executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Executed {
-    /// It did not run and will not.
+    /// The call did not run and never will.
     No,
-    /// It ran, and nothing of it remains.
+    /// The call ran and was rolled back.
     RolledBack,
-    /// It may have run, and may yet.
+    /// The call may have run, or may still run.
     Unknown,
 }
 
-/// A call has no reply.
+/// The error returned when a call gets no reply.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{reason}")]
 pub struct CallError {
-    /// Why.
+    /// The cause of the failure.
     pub reason: Reason,
-    /// What became of it, all attempts together.
+    /// Whether the call executed, across all attempts.
     pub executed: Executed,
 }
 
-/// Why a call has no reply: what the last attempt met.
+/// The cause of a failed call, from its last attempt.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Reason {
-    /// The workload refuses.
+    /// The workload rejected the call.
     #[error(transparent)]
     Failure(Failure),
-    /// A node refuses, or says that the call ended badly.
+    /// A node rejected the call or reported that it failed.
     #[error("{0}")]
     Problem(Problem),
-    /// No connection could be made.
+    /// The client could not connect.
     #[error("{address} cannot be reached: {words}")]
     Unreachable {
-        /// The node that was tried last.
+        /// The last node that was tried.
         address: Address,
-        /// What went wrong.
+        /// The error message.
         words: String,
     },
-    /// The request went out, and no reply came back.
+    /// The request was sent, but no response arrived.
     #[error("{address} did not respond after the call was sent: {words}")]
     Lost {
-        /// The node that took it.
+        /// The node that the request was sent to.
         address: Address,
-        /// What went wrong.
+        /// The error message.
         words: String,
     },
-    /// Something else than a node answered.
+    /// The response did not come from a Shardloom node.
     #[error("unexpected response from {address}: status {status}, {words}")]
     Strange {
-        /// Where it was asked.
+        /// The address that the request was sent to.
         address: Address,
         /// The HTTP status.
         status: u16,
-        /// What is wrong with the answer.
+        /// A description of what is wrong with the response.
         words: String,
     },
     /// The deadline passed.
     #[error("no reply within {} ms", .0.as_millis())]
     Deadline(Duration),
-    /// The call cannot be put into a request.
+    /// The call cannot be encoded as a request.
     #[error("the call cannot be sent: {0}")]
     Unfit(String),
 }
 
-/// The workload's own refusal; nothing that the call wrote remains.
+/// An error returned by the workload. The call's writes are rolled back.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// What the request is about does not exist.
+    /// The requested resource does not exist.
     #[error("not found: {0}")]
     NotFound(String),
-    /// The request contradicts the state.
+    /// The request conflicts with the current state.
     #[error("conflict: {0}")]
     Conflict(String),
-    /// Anything else that the workload could not do.
+    /// Any other workload error.
     #[error("failed: {0}")]
     Failed(String),
 }
 
-/// An error of the cluster, as `application/problem+json` tells it.
+/// A cluster error, parsed from `application/problem+json`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, thiserror::Error)]
 #[error("{detail} ({status} {code})")]
 pub struct Problem {
     /// The HTTP status.
     pub status: u16,
-    /// What kind of problem, from the closed set of the API.
+    /// The error code, one of a fixed set defined by the API.
     pub code: String,
-    /// What happened this time.
+    /// A description of this occurrence.
     pub detail: String,
-    /// What became of the attempt.
+    /// Whether this attempt executed.
     pub executed: Executed,
-    /// Whether the same request may succeed a little later.
+    /// Whether the same request may succeed later.
     pub retryable: bool,
 }
 
 impl CallError {
-    /// Whether the same call may be made again without being carried out twice, and may well succeed. The client has done so
-    /// already as often as it may; this is for whoever has more time.
+    /// Returns true if retrying the call may succeed and cannot execute it twice. The client has already used
+    /// up its own retries, so this is for callers that can wait longer.
     pub fn is_retryable(&self) -> bool {
         self.executed == Executed::No
             && match &self.reason {
@@ -118,7 +118,7 @@ impl CallError {
             }
     }
 
-    /// The workload's own refusal, if it is one.
+    /// Returns the workload's error, if the workload rejected the call.
     pub fn failure(&self) -> Option<&Failure> {
         match &self.reason {
             Reason::Failure(failure) => Some(failure),
@@ -126,7 +126,7 @@ impl CallError {
         }
     }
 
-    /// The code of a problem, as the API names it.
+    /// Returns the API error code, if the cause is a [`Problem`].
     pub fn code(&self) -> Option<&str> {
         match &self.reason {
             Reason::Problem(problem) => Some(&problem.code),
@@ -134,21 +134,21 @@ impl CallError {
         }
     }
 
-    /// A question leaves nothing behind, so it is never in doubt.
-    pub(crate) fn of_question(self) -> CallError {
+    /// Replaces `Unknown` with `No`, since a query has no effects.
+    pub(crate) fn for_query(self) -> CallError {
         match self.executed {
             Executed::Unknown => CallError { executed: Executed::No, ..self },
             Executed::No | Executed::RolledBack => self,
         }
     }
 
-    pub(crate) fn unfit(words: impl ToString) -> CallError {
-        CallError { reason: Reason::Unfit(words.to_string()), executed: Executed::No }
+    pub(crate) fn invalid_call(message: impl ToString) -> CallError {
+        CallError { reason: Reason::Unfit(message.to_string()), executed: Executed::No }
     }
 }
 
 impl Problem {
-    /// The problem, or the workload's own refusal that it stands for.
+    /// Converts workload error codes to a [`Failure`], and wraps any other problem.
     pub(crate) fn into_reason(self) -> Reason {
         Reason::Failure(match self.code.as_str() {
             "invalid" => Failure::Invalid(self.detail),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_workloads_refusal_is_told_apart_from_the_clusters() {
+    fn distinguishes_workload_and_cluster_errors() {
         let conflict = problem("conflict", Executed::RolledBack, false);
         assert_eq!(conflict.failure(), Some(&Failure::Conflict("words".to_owned())));
         assert_eq!(conflict.code(), None);
@@ -181,11 +181,11 @@ mod tests {
     }
 
     #[test]
-    fn only_what_did_not_run_and_may_pass_is_retryable() {
+    fn only_unexecuted_transient_errors_are_retryable() {
         assert!(problem("no-leader", Executed::No, true).is_retryable());
         assert!(!problem("bad-request", Executed::No, false).is_retryable());
         assert!(!problem("owner-lost", Executed::Unknown, true).is_retryable());
         assert!(!problem("invalid", Executed::RolledBack, false).is_retryable());
-        assert!(!CallError::unfit("x").is_retryable());
+        assert!(!CallError::invalid_call("x").is_retryable());
     }
 }

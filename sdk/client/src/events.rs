@@ -1,77 +1,77 @@
-//! What a feed tells, and how it is read from server-sent events: pure, however their bytes are split.
+//! Feed updates, and an incremental parser for server-sent events that does no I/O.
 
 use std::mem;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-/// The most that is held of one event. The state is a reply, which has at most 64 MiB.
+/// Maximum bytes buffered for one event. The state is a reply, which is at most 64 MiB.
 const EVENT_BYTES_MAX: usize = 65 << 20;
 
-/// What a feed tells.
+/// An update received from a feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update {
-    /// The answer to the question. It can come at any time, and replaces all that is known.
+    /// The reply to the query. It can arrive at any time, and replaces all earlier state.
     State {
-        /// The answer.
+        /// The body of the reply.
         data: String,
-        /// The place behind it.
+        /// The cursor after this state.
         id: String,
     },
-    /// What a call has published: once, and in order.
+    /// An event that a call published. Events are delivered once and in order.
     Event {
-        /// What it is about.
+        /// The event's topic.
         topic: String,
-        /// What it says.
+        /// The event's payload.
         data: String,
-        /// The place behind it.
+        /// The cursor after this event.
         id: String,
     },
-    /// What a call tells while it runs. It may be missing, or come twice.
+    /// An ephemeral event, sent while a call is running. It may be lost or duplicated.
     Hint {
-        /// What it is about.
+        /// The event's topic.
         topic: String,
-        /// What it says.
+        /// The event's payload.
         data: String,
     },
 }
 
-/// The lines up to an empty one. It has an id, an update, or both.
+/// The lines up to a blank line. A block has an ID, an update, or both.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Block {
+pub(crate) struct EventBlock {
     pub(crate) id: Option<String>,
     pub(crate) update: Option<Update>,
 }
 
-/// What has come is nothing that a node sends.
+/// The stream is not a valid feed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NoFeed(pub(crate) &'static str);
+pub(crate) struct InvalidFeed(pub(crate) &'static str);
 
-/// Reads the bytes of one connection.
+/// Parses the byte stream of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Parser {
-    /// How long the node wants to be left alone, unless the feed has gone on since it said so.
+    /// The reconnect delay that the node requested. Reset by each block.
     pub(crate) retry: Duration,
-    /// The last comment, unless the feed has gone on since: why the node ends it.
+    /// The last comment, which gives the node's reason for closing the feed. Reset by each block.
     pub(crate) comment: Option<String>,
-    pub(crate) has_told: bool,
+    pub(crate) has_parsed_block: bool,
     line: Vec<u8>,
     after_cr: bool,
-    fields: Fields,
+    fields: BlockFields,
 }
 
-/// What has come of a block.
+/// The fields of a partially parsed block.
 #[derive(Debug, Default)]
-struct Fields {
+struct BlockFields {
     id: Option<String>,
     topic: Option<String>,
-    /// Each line with an LF behind it.
+    /// The data lines, each followed by LF.
     data: Vec<u8>,
 }
 
 impl Parser {
-    /// Takes bytes up to the end of the next block; all of them if they complete none.
-    pub(crate) fn read(&mut self, bytes: &mut Bytes) -> Result<Option<Block>, NoFeed> {
+    /// Consumes bytes up to the end of the next block, or all of them if no block is complete.
+    pub(crate) fn read(&mut self, bytes: &mut Bytes) -> Result<Option<EventBlock>, InvalidFeed> {
         while let Some(&first) = bytes.first() {
             if mem::take(&mut self.after_cr) && first == b'\n' {
                 bytes.advance(1);
@@ -80,7 +80,7 @@ impl Parser {
             let end = bytes.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
             let part = bytes.split_to(end.unwrap_or(bytes.len()));
             if self.fields.data.len() + self.line.len() + part.len() > EVENT_BYTES_MAX {
-                return Err(NoFeed("an event is too large"));
+                return Err(InvalidFeed("an event is too large"));
             }
             self.line.extend_from_slice(&part);
             if end.is_none() {
@@ -88,15 +88,15 @@ impl Parser {
             }
             self.after_cr = bytes.get_u8() == b'\r';
             if !self.line.is_empty() {
-                self.field()?;
-            } else if let Some(block) = self.block() {
+                self.parse_field()?;
+            } else if let Some(block) = self.finish_block() {
                 return Ok(Some(block));
             }
         }
         Ok(None)
     }
 
-    fn field(&mut self) -> Result<(), NoFeed> {
+    fn parse_field(&mut self) -> Result<(), InvalidFeed> {
         let line = mem::take(&mut self.line);
         let mut parts = line.splitn(2, |byte| *byte == b':');
         let (name, value) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
@@ -108,7 +108,7 @@ impl Parser {
             }
             b"event" => self.fields.topic = Some(text(value)),
             b"id" if is_id(value) => self.fields.id = Some(text(value)),
-            b"id" => return Err(NoFeed("an event has an invalid ID")),
+            b"id" => return Err(InvalidFeed("an event has an invalid ID")),
             b"retry" if !value.is_empty() && value.iter().all(u8::is_ascii_digit) => {
                 self.retry = Duration::from_millis(text(value).parse().unwrap_or(u64::MAX));
             }
@@ -118,14 +118,15 @@ impl Parser {
         Ok(())
     }
 
-    fn block(&mut self) -> Option<Block> {
-        let Fields { id, topic, mut data } = mem::take(&mut self.fields);
+    fn finish_block(&mut self) -> Option<EventBlock> {
+        let BlockFields { id, topic, mut data } = mem::take(&mut self.fields);
         let has_update = data.pop().is_some() || topic.is_some();
         if !has_update && id.is_none() {
             return None;
         }
-        // The `retry` that a working feed begins with is for `EventSource`, whose own pause is seconds.
-        (self.retry, self.comment, self.has_told) = (Duration::ZERO, None, true);
+        // The `retry` at the start of a healthy feed is meant for `EventSource`, whose default delay is
+        // several seconds.
+        (self.retry, self.comment, self.has_parsed_block) = (Duration::ZERO, None, true);
         let update = has_update.then(|| {
             let (topic, data) = (topic.unwrap_or_else(|| "message".to_owned()), text(&data));
             match id.clone() {
@@ -134,11 +135,11 @@ impl Parser {
                 None => Update::Hint { topic, data },
             }
         });
-        Some(Block { id, update })
+        Some(EventBlock { id, update })
     }
 }
 
-/// Whether it can be sent as `last-event-id`.
+/// Returns true if `id` can be sent as `last-event-id`.
 fn is_id(id: &[u8]) -> bool {
     id.iter().all(|byte| matches!(byte, b' '..=b'~'))
 }
@@ -151,7 +152,7 @@ fn text(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn read(parser: &mut Parser, parts: &[&[u8]]) -> Result<Vec<Block>, NoFeed> {
+    fn read(parser: &mut Parser, parts: &[&[u8]]) -> Result<Vec<EventBlock>, InvalidFeed> {
         let mut blocks = Vec::new();
         for part in parts {
             let mut bytes = Bytes::copy_from_slice(part);
@@ -163,14 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_in_three_ways_and_may_be_split_anywhere() {
+    fn parses_any_line_ending_and_split() {
         let lines =
             "event: t\nid:7\ndata: é: 蟹\ndata\ndata:  b\nother: x\n\nevent: empty\ndata:\n\nid: 8\n\n";
         let event = Update::Event { topic: "t".into(), data: "é: 蟹\n\n b".into(), id: "7".into() };
         let expected = [
-            Block { id: Some("7".into()), update: Some(event) },
-            Block { id: None, update: Some(Update::Hint { topic: "empty".into(), data: String::new() }) },
-            Block { id: Some("8".into()), update: None },
+            EventBlock { id: Some("7".into()), update: Some(event) },
+            EventBlock {
+                id: None,
+                update: Some(Update::Hint { topic: "empty".into(), data: String::new() }),
+            },
+            EventBlock { id: Some("8".into()), update: None },
         ];
         for end in ["\n", "\r", "\r\n"] {
             let bytes = lines.replace('\n', end).into_bytes();
@@ -184,17 +188,17 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_not_held_without_end_in_one_line_or_in_many() {
-        let words = "x".repeat(1 << 20);
-        for part in [format!("data: {words}\n"), words] {
+    fn limits_event_size() {
+        let payload = "x".repeat(1 << 20);
+        for part in [format!("data: {payload}\n"), payload] {
             let mut parser = Parser::default();
             assert_eq!(read(&mut parser, &[part.as_bytes(); 64]), Ok(Vec::new()));
-            assert_eq!(read(&mut parser, &[part.as_bytes(); 2]), Err(NoFeed("an event is too large")));
+            assert_eq!(read(&mut parser, &[part.as_bytes(); 2]), Err(InvalidFeed("an event is too large")));
         }
     }
 
     #[test]
-    fn a_wait_that_is_asked_for_holds_unless_the_feed_has_gone_on_since() {
+    fn retry_delay_resets_after_block() {
         for (lines, ms) in [
             ("retry: 9000\n: busy\n\n", 9000),
             ("id: 1\n\nretry: 9000\n", 9000),

@@ -1,4 +1,4 @@
-//! A feed: one connection after another, each behind the last event of the one before.
+//! A feed subscription that reconnects and resumes after the last event received.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -9,206 +9,223 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::address::Address;
-use crate::attempt::{self, Brought};
+use crate::attempt::{self, AttemptResult};
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::{CallError, Executed, Reason};
-use crate::events::{Block, NoFeed, Parser, Update};
-use crate::pool::Flow;
-use crate::retry::{self, Ended};
+use crate::events::{EventBlock, InvalidFeed, Parser, Update};
+use crate::pool::BodyStream;
+use crate::retry::{self, AttemptFailure};
 
-/// A feed that is silent for so long is broken: the node sends an id every 15 s.
-const SILENCE: Duration = Duration::from_secs(45);
-/// The longest silence that can be set: a clock can count so far.
-const SILENCE_MAX: Duration = Duration::from_hours(24 * 365);
-/// A feed that has been open for so long has worked, even if it had nothing to tell.
-const STEADY: Duration = Duration::from_secs(1);
+/// Default idle timeout. The node sends an ID every 15 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
+/// Maximum idle timeout, which keeps `Instant` arithmetic from overflowing.
+const IDLE_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
+/// A connection that stays open this long counts as healthy, even if it delivered nothing.
+const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-/// The state of an object, and what it publishes then. See the [crate](crate#when-a-feed-comes-back) for when it comes back.
+/// A subscription that yields an object's state, followed by the events that it publishes. See the [crate
+/// documentation](crate#feed-reconnection) for when it reconnects.
 ///
-/// It connects when it is first read, and goes on only while it is read. Dropping it closes its connection.
+/// The feed connects on the first read, and makes progress only while it is being read. Dropping it closes
+/// its connection.
 pub struct Feed {
     client: Client,
     call: Call,
     last_id: Option<String>,
-    silence: Duration,
+    idle_timeout: Duration,
     on_break: Box<dyn FnMut(&Reason) + Send>,
-    /// Who is still to be asked in this round.
+    /// Nodes not yet tried in this round.
     round: VecDeque<Address>,
-    /// Breaks since the feed has last worked.
+    /// Failures since the last healthy connection.
     failures: u32,
-    phase: Phase,
+    phase: FeedPhase,
 }
 
-/// All that a feed waits for is here, so that a `next` that is dropped loses nothing.
-enum Phase {
+/// All pending state is stored here, which makes `next` cancel safe.
+enum FeedPhase {
     Pause { until: Instant, broken: Option<Address> },
-    Opening(Address, Pin<Box<dyn Future<Output = Brought<Flow>> + Send>>),
+    Opening(Address, Pin<Box<dyn Future<Output = AttemptResult<BodyStream>> + Send>>),
     Open(Box<Connection>),
     Refused(CallError),
 }
 
 struct Connection {
     address: Address,
-    flow: Flow,
-    /// What has come, and is not parsed yet.
+    body: BodyStream,
+    /// Bytes received but not yet parsed.
     bytes: Bytes,
     parser: Parser,
     opened: Instant,
-    /// When the silence is too long. It begins with a wait for bytes, so the reader's own time does not count.
+    /// The idle deadline. It is set when a wait for bytes starts, so time spent by the reader does not count.
     deadline: Option<Instant>,
 }
 
-/// How a connection ends.
-enum End {
+/// The reason why a connection ended.
+enum ConnectionError {
     Broken(String),
-    Unfit(NoFeed),
+    Unfit(InvalidFeed),
 }
 
 impl Client {
-    /// Follows the object that a question is put to. The call's deadline does not hold for a feed.
-    pub fn follow(&self, question: &Call) -> Feed {
+    /// Subscribes to the feed of the object that the query addresses. The call's deadline does not apply to a
+    /// feed.
+    pub fn follow(&self, query: &Call) -> Feed {
         Feed {
             client: self.clone(),
-            call: question.clone(),
+            call: query.clone(),
             last_id: None,
-            silence: SILENCE,
+            idle_timeout: IDLE_TIMEOUT,
             on_break: Box::new(|_| {}),
             round: VecDeque::new(),
             failures: 0,
-            phase: Phase::Pause { until: Instant::now(), broken: None },
+            phase: FeedPhase::Pause { until: Instant::now(), broken: None },
         }
     }
 }
 
 impl Feed {
-    /// Begins behind the event with this id, such as the [`last_id`](Feed::last_id) of an earlier feed.
+    /// Resumes after the event with this ID, such as the [`last_id`](Feed::last_id) of an earlier feed.
     #[must_use]
     pub fn after(mut self, id: impl Into<String>) -> Feed {
-        self.move_to(id.into());
+        self.set_cursor(id.into());
         self
     }
 
-    /// Takes a connection for broken after so long without a byte: 45 s if nothing is set.
+    /// Sets the idle timeout (default: 45 s). A connection that receives no bytes for this long is treated as
+    /// broken.
     #[must_use]
     pub fn silence(mut self, silence: Duration) -> Feed {
-        self.silence = silence.min(SILENCE_MAX);
+        self.idle_timeout = silence.min(IDLE_TIMEOUT_MAX);
         self
     }
 
-    /// Tells why, each time before the feed tries again.
+    /// Sets a callback that receives the cause before each reconnect.
     #[must_use]
-    pub fn on_break(mut self, tell: impl FnMut(&Reason) + Send + 'static) -> Feed {
-        self.on_break = Box::new(tell);
+    pub fn on_break(mut self, callback: impl FnMut(&Reason) + Send + 'static) -> Feed {
+        self.on_break = Box::new(callback);
         self
     }
 
-    /// The place behind all that has been read.
+    /// Returns the cursor after the last update read.
     pub fn last_id(&self) -> Option<&str> {
         self.last_id.as_deref()
     }
 
-    /// Waits for the next update, through as many breaks as it takes.
+    /// Waits for the next update, reconnecting as often as needed.
     ///
     /// # Errors
-    /// If the feed is refused for good. It gives the same error from then on.
+    /// Fails if the subscription is permanently rejected. Later calls return the same error.
     ///
     /// # Cancel safety
-    /// It may be dropped at any time: no update is lost, and no wait begins anew.
+    /// This method is cancel safe: no update is lost, and no timer restarts.
     pub async fn next(&mut self) -> Result<Update, CallError> {
         loop {
             match &mut self.phase {
-                Phase::Pause { until, broken } => {
+                FeedPhase::Pause { until, broken } => {
                     sleep_until(*until).await;
                     let broken = broken.take();
-                    self.phase = self.open(broken.as_ref()).unwrap_or_else(Phase::Refused);
+                    self.phase = self.open(broken.as_ref()).unwrap_or_else(FeedPhase::Refused);
                 }
-                Phase::Opening(address, opening) => {
-                    let (brought, address) = (opening.await, address.clone());
-                    self.client.learn(&self.call, &address, &brought);
-                    self.phase = match brought.outcome {
-                        Ok(flow) => Phase::Open(Box::new(Connection::new(address, flow))),
-                        Err((Ended::Final(executed), reason)) => {
-                            Phase::Refused(CallError { reason, executed }.of_question())
+                FeedPhase::Opening(address, opening) => {
+                    let (result, address) = (opening.await, address.clone());
+                    self.client.record_attempt(&self.call, &address, &result);
+                    self.phase = match result.outcome {
+                        Ok(body) => FeedPhase::Open(Box::new(Connection::new(address, body))),
+                        Err((AttemptFailure::Final(executed), reason)) => {
+                            FeedPhase::Refused(CallError { reason, executed }.for_query())
                         }
-                        Err((Ended::Refused { retry_after, .. }, why)) => {
-                            self.pause(address, &why, retry_after)
+                        Err((AttemptFailure::Refused { retry_after, .. }, cause)) => {
+                            self.pause(address, &cause, retry_after)
                         }
-                        Err((Ended::NotSent | Ended::Lost, why)) => self.pause(address, &why, Duration::ZERO),
+                        Err((AttemptFailure::NotSent | AttemptFailure::Lost, cause)) => {
+                            self.pause(address, &cause, Duration::ZERO)
+                        }
                     };
                 }
-                Phase::Open(connection) => match connection.block(self.silence).await {
-                    Ok(Block { id, update }) => {
+                FeedPhase::Open(connection) => match connection.next_block(self.idle_timeout).await {
+                    Ok(EventBlock { id, update }) => {
                         if let Some(id) = id {
-                            self.move_to(id);
+                            self.set_cursor(id);
                         }
                         if let Some(update) = update {
                             return Ok(update);
                         }
                     }
-                    Err(End::Broken(words)) => {
-                        let (address, asked) = (connection.address.clone(), connection.parser.retry);
-                        if connection.parser.has_told || connection.opened.elapsed() >= STEADY {
+                    Err(ConnectionError::Broken(message)) => {
+                        let (address, retry_delay) = (connection.address.clone(), connection.parser.retry);
+                        if connection.parser.has_parsed_block || connection.opened.elapsed() >= HEALTHY_AFTER
+                        {
                             self.failures = 0;
                         }
-                        self.phase = self.pause(address.clone(), &Reason::Lost { address, words }, asked);
+                        self.phase = self.pause(
+                            address.clone(),
+                            &Reason::Lost { address, words: message },
+                            retry_delay,
+                        );
                     }
-                    Err(End::Unfit(NoFeed(words))) => {
+                    Err(ConnectionError::Unfit(InvalidFeed(message))) => {
                         let address = connection.address.clone();
-                        let reason = Reason::Strange { address, status: 200, words: words.to_owned() };
-                        self.phase = Phase::Refused(CallError { reason, executed: Executed::No });
+                        let reason = Reason::Strange { address, status: 200, words: message.to_owned() };
+                        self.phase = FeedPhase::Refused(CallError { reason, executed: Executed::No });
                     }
                 },
-                Phase::Refused(error) => return Err(error.clone()),
+                FeedPhase::Refused(error) => return Err(error.clone()),
             }
         }
     }
 
-    fn move_to(&mut self, id: String) {
+    fn set_cursor(&mut self, id: String) {
         self.last_id = Some(id).filter(|id| !id.is_empty());
     }
 
-    /// Asks the next node. The one that has just failed comes last.
-    fn open(&mut self, broken: Option<&Address>) -> Result<Phase, CallError> {
-        let form = self.call.question()?.of_feed(self.last_id())?;
-        // After a feed that has worked, the rest of its round is out of date.
+    /// Connects to the next node. The node that just failed is tried last.
+    fn open(&mut self, broken: Option<&Address>) -> Result<FeedPhase, CallError> {
+        let template = self.call.to_query_template()?.into_feed(self.last_id())?;
+        // After a healthy connection, the rest of its round is stale.
         if self.round.is_empty() || self.failures == 1 {
-            let mut order = self.client.order(&self.call);
+            let mut order = self.client.candidates(&self.call);
             order.sort_by_key(|address| Some(address) == broken);
             self.round = order.into();
         }
         let address = self.round.pop_front().expect("a client has a node");
-        let (pool, asked, silence) = (self.client.pool().clone(), address.clone(), self.silence);
-        Ok(Phase::Opening(
+        let (pool, target, idle_timeout) = (self.client.pool().clone(), address.clone(), self.idle_timeout);
+        Ok(FeedPhase::Opening(
             address,
-            Box::pin(async move { attempt::open(&pool, &asked, &form, silence).await }),
+            Box::pin(async move { attempt::open_feed(&pool, &target, &template, idle_timeout).await }),
         ))
     }
 
-    fn pause(&mut self, broken: Address, why: &Reason, asked: Duration) -> Phase {
-        (self.on_break)(why);
-        let pause = retry::feed_pause(self.failures, asked, getrandom::u32().unwrap_or_default());
+    fn pause(&mut self, broken: Address, cause: &Reason, retry_after: Duration) -> FeedPhase {
+        (self.on_break)(cause);
+        let pause = retry::feed_backoff(self.failures, retry_after, getrandom::u32().unwrap_or_default());
         self.failures = self.failures.saturating_add(1);
-        Phase::Pause { until: Instant::now() + pause, broken: Some(broken) }
+        FeedPhase::Pause { until: Instant::now() + pause, broken: Some(broken) }
     }
 }
 
 impl Connection {
-    fn new(address: Address, flow: Flow) -> Connection {
+    fn new(address: Address, body: BodyStream) -> Connection {
         let (bytes, parser) = (Bytes::new(), Parser::default());
-        Connection { address, flow, bytes, parser, opened: Instant::now(), deadline: None }
+        Connection { address, body, bytes, parser, opened: Instant::now(), deadline: None }
     }
 
-    async fn block(&mut self, silence: Duration) -> Result<Block, End> {
+    async fn next_block(&mut self, idle_timeout: Duration) -> Result<EventBlock, ConnectionError> {
         loop {
-            if let Some(block) = self.parser.read(&mut self.bytes).map_err(End::Unfit)? {
+            if let Some(block) = self.parser.read(&mut self.bytes).map_err(ConnectionError::Unfit)? {
                 return Ok(block);
             }
-            let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + silence);
-            let silent = |_| End::Broken(format!("no data received for {} ms", silence.as_millis()));
-            let heard = timeout_at(deadline, self.flow.read()).await.map_err(silent)?.map_err(End::Broken)?;
-            let ended = || End::Broken(self.parser.comment.take().unwrap_or("the feed has ended".to_owned()));
-            self.bytes = heard.ok_or_else(ended)?;
+            let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + idle_timeout);
+            let timed_out =
+                |_| ConnectionError::Broken(format!("no data received for {} ms", idle_timeout.as_millis()));
+            let chunk = timeout_at(deadline, self.body.read())
+                .await
+                .map_err(timed_out)?
+                .map_err(ConnectionError::Broken)?;
+            let ended = || {
+                ConnectionError::Broken(self.parser.comment.take().unwrap_or("the feed has ended".to_owned()))
+            };
+            self.bytes = chunk.ok_or_else(ended)?;
             self.deadline = None;
         }
     }

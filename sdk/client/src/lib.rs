@@ -1,4 +1,5 @@
-//! Calls, questions and feeds of workloads on a Shardloom cluster, to the shard's owner directly where that is known.
+//! A client for calling, querying and subscribing to workloads on a Shardloom cluster. Requests go directly
+//! to the shard's owner when it is known.
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -11,39 +12,49 @@
 //! # }
 //! ```
 //!
-//! # When a call is sent again
+//! # Retries
 //!
-//! All attempts share one deadline, and there are at most so many of them. Between rounds over the nodes the client pauses, longer each time,
-//! with jitter, and never shorter than a node asks for by `retry-after`.
+//! All attempts share one deadline, and their number is limited. Between rounds over the nodes, the client
+//! backs off exponentially with jitter, and waits at least as long as a node's `retry-after`.
 //!
-//! | the attempt | without idempotency key | with one |
+//! | outcome of the attempt | without an idempotency key | with an idempotency key |
 //! |---|---|---|
-//! | no connection could be made | the next node | the next node |
-//! | a node refused: `executed: no`, `retryable: true` | the next node; after a pause where it is the shard that is overloaded | as without |
-//! | a node says `executed: unknown`, or nothing | **not again**: an error, `executed` is [`Executed::Unknown`] | the next node |
-//! | a node says `rolled-back`, or that it cannot succeed | not again | not again |
+//! | could not connect | try the next node | try the next node |
+//! | rejected with `executed: no`, `retryable: true` | try the next node, after a backoff if the shard is overloaded | same |
+//! | `executed: unknown`, or no response | **no retry**: fails with [`Executed::Unknown`] | try the next node |
+//! | `rolled-back`, or a permanent error | no retry | no retry |
 //!
-//! A call under an idempotency key waits for one node no longer than [`Builder::attempt_time`], nor than half of the time left, since that node may
-//! hang. What was in doubt once stays in doubt: such an error is `Unknown` even if the last attempt met a refusal.
+//! Because a node may hang, a call with an idempotency key waits for one node for at most
+//! [`Builder::attempt_time`], and at most half of the remaining time. If any attempt has an unknown outcome,
+//! the error is `Unknown` even if the last attempt was rejected.
 //!
-//! A [question](Client::ask) is sent again like a call under an idempotency key, and is never in doubt.
+//! A [query](Client::ask) is retried like a call with an idempotency key, and never fails with `Unknown`.
 //!
-//! # When a feed comes back
+//! # Feed reconnection
 //!
-//! | what happened | the [`Feed`] |
+//! | condition | the [`Feed`] |
 //! |---|---|
-//! | an end, no connection, a broken one, or [silence](Feed::silence) | goes on through another node, behind the last whole event |
-//! | a 200 with `retry`; a 429, 502, 503 or 504 | the same, after the wait in `retry` or `retry-after` |
-//! | any other status; the workload's `guest-timeout` or `no-response` | gives the error |
-//! | an answer that is no feed, or an event of over 65 MiB | gives [`Reason::Strange`] |
+//! | end of stream, connection failure, or [idle timeout](Feed::silence) | resumes on another node, after the last complete event |
+//! | a 200 with `retry`; a 429, 502, 503 or 504 | the same, after the delay in `retry` or `retry-after` |
+//! | any other status; the workload's `guest-timeout` or `no-response` | returns the error |
+//! | a response that is not an event stream, or an event over 65 MiB | returns [`Reason::Strange`] |
 //!
-//! After a feed that has worked, the first pause is 0.1 to 0.2 s. Pauses then double, up to 5 s. A feed never gives up by itself.
+//! After a healthy connection, the first backoff is 0.1 to 0.2 s. It then doubles, up to 5 s. A feed never
+//! stops retrying on its own.
 //!
-//! The crate knows the HTTP API and, of the cluster's own code, how keys are hashed. In reading order: [`Call`] and [`Reply`]; [`Client`], the loop
-//! over attempts, made by [`Builder`]; `retry` decides what comes after an attempt, `candidates` who is asked, `owners` and `placement` what is
-//! known of the shard map, all four without a clock or a socket; `attempt` is one request, `pool` the connections, `directory`
-//! the map's lists, `known` what calls share; [`CallError`] is what they may end with. [`Feed`] is the loop over a follower's
-//! connections, and `events` reads each [`Update`] from their bytes.
+//! # Code layout
+//!
+//! The crate depends only on the HTTP API and on the cluster's key hashing. In reading order:
+//!
+//! - [`Call`], [`Reply`] and [`CallError`] are a request and its outcomes.
+//! - [`Client`], created by [`Builder`], runs the retry loop.
+//! - `retry` decides whether to retry, `candidates` picks the nodes, and `owners` and `placement` cache the
+//!   shard map. These four use no clock and no I/O.
+//! - `attempt` sends one request, `pool` manages connections, `map_fetcher` fetches the shard map, and
+//!   `routing` holds the state that calls share.
+//! - [`Feed`] runs a subscriber's reconnect loop, and `events` parses each [`Update`] from the stream.
+
+#![warn(missing_docs)]
 
 mod address;
 mod attempt;
@@ -51,24 +62,24 @@ mod builder;
 mod call;
 mod candidates;
 mod client;
-mod directory;
 mod error;
 mod events;
 mod feed;
-mod known;
+mod map_fetcher;
 mod owners;
 mod placement;
 mod pool;
 mod retry;
+mod routing;
 
 pub use address::{Address, AddressError};
 pub use builder::{BuildError, Builder};
 pub use call::{Call, Place, Reply};
 pub use client::Client;
-pub use directory::MapError;
 pub use error::{CallError, Executed, Failure, Problem, Reason};
 pub use events::Update;
 pub use feed::Feed;
+pub use map_fetcher::MapError;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

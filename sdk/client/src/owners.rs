@@ -1,4 +1,4 @@
-//! What is known of the cluster: which node owns which shard, under which epoch, and where it answers.
+//! A cache of shard owners, their epochs and their addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,68 +7,65 @@ use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use crate::address::Address;
 use crate::placement::Placement;
 
-/// Workloads whose keys are known to be spread in some way; when there are more, all are forgotten.
+/// Maximum workloads with a cached placement. The cache is cleared when it is full.
 const WORKLOADS_MAX: usize = 1_000;
 
-/// Who owned a shard, as of an epoch.
+/// The owner of a shard as of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Owner {
-    /// The owner.
     pub(crate) node: NodeId,
-    /// The epoch of its ownership.
     pub(crate) epoch: Epoch,
 }
 
-/// A part of the shard map, learned bit by bit.
+/// A partial shard map, learned incrementally.
 #[derive(Debug, Default)]
-pub(crate) struct Owners {
+pub(crate) struct OwnerCache {
     owners: BTreeMap<ShardId, Owner>,
     addresses: BTreeMap<NodeId, Address>,
-    /// Addresses that whoever made the client has given: where a node is reached from here, whatever it says itself.
-    named: BTreeMap<NodeId, Address>,
+    /// Addresses configured with `named_node`. They override the addresses that nodes advertise.
+    pinned: BTreeMap<NodeId, Address>,
     placements: BTreeMap<String, Placement>,
     shard_count: Option<u32>,
 }
 
-impl Owners {
-    /// Takes note of an owner, unless a newer one is known: epochs never go back.
-    pub(crate) fn note_owner(&mut self, shard: ShardId, owner: Owner) {
+impl OwnerCache {
+    /// Records an owner, unless one with a newer epoch is known.
+    pub(crate) fn record_owner(&mut self, shard: ShardId, owner: Owner) {
         let known = self.owners.entry(shard).or_insert(owner);
         if owner.epoch > known.epoch {
             *known = owner;
         }
     }
 
-    /// Takes note of where a node answers.
-    pub(crate) fn note_address(&mut self, node: NodeId, address: Address) {
+    pub(crate) fn record_address(&mut self, node: NodeId, address: Address) {
         self.addresses.insert(node, address);
     }
 
-    /// Takes a node's address as given: no other one counts.
-    pub(crate) fn name(&mut self, node: NodeId, address: Address) {
-        self.named.insert(node, address);
+    /// Sets a node's address, overriding any learned one.
+    pub(crate) fn pin_address(&mut self, node: NodeId, address: Address) {
+        self.pinned.insert(node, address);
     }
 
-    /// Forgets where nodes answered that are not among these, which are all.
-    pub(crate) fn keep_only(&mut self, members: &BTreeSet<NodeId>) {
+    /// Forgets the learned addresses of nodes that are not in `members`.
+    pub(crate) fn retain_members(&mut self, members: &BTreeSet<NodeId>) {
         self.addresses.retain(|node, _| members.contains(node));
     }
 
-    /// Takes note of how many shards there are: it is fixed when a cluster is created.
-    pub(crate) fn note_shard_count(&mut self, shard_count: u32) {
+    /// Records the shard count, which is fixed when a cluster is created.
+    pub(crate) fn record_shard_count(&mut self, shard_count: u32) {
         if self.shard_count != Some(shard_count) {
             self.shard_count = Some(shard_count);
             self.placements.clear();
         }
     }
 
-    /// Takes note of the shard of a workload's key.
-    pub(crate) fn note_shard(&mut self, workload: &str, key: &str, shard: ShardId) {
+    /// Records the shard of a workload's key.
+    pub(crate) fn record_shard(&mut self, workload: &str, key: &str, shard: ShardId) {
         if !self.placements.contains_key(workload) {
             if self.placements.len() >= WORKLOADS_MAX {
                 self.placements.clear();
             }
-            let placement = self.shard_count.map_or_else(Placement::unknown, Placement::of_count);
+            let placement = self.shard_count.map_or_else(Placement::unknown, Placement::with_shard_count);
             self.placements.insert(workload.to_owned(), placement);
         }
         if let Some(placement) = self.placements.get_mut(workload) {
@@ -76,20 +73,20 @@ impl Owners {
         }
     }
 
-    /// Where the owner of a workload's key answers, as far as that is known.
+    /// Returns the address of the key's owner, if known.
     pub(crate) fn owner_address(&self, workload: &str, key: &str) -> Option<&Address> {
         let shard = match (self.placements.get(workload), self.shard_count) {
             (Some(placement), _) => placement.shard(key),
-            (None, Some(shard_count)) => Placement::of_count(shard_count).shard(key),
+            (None, Some(shard_count)) => Placement::with_shard_count(shard_count).shard(key),
             (None, None) => None,
         }?;
         let node = self.owners.get(&shard)?.node;
-        self.named.get(&node).or_else(|| self.addresses.get(&node))
+        self.pinned.get(&node).or_else(|| self.addresses.get(&node))
     }
 
-    /// Where nodes answer, those that have no given address.
+    /// Returns the learned addresses of nodes that have no pinned address.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &Address> {
-        let learned = self.addresses.iter().filter(|(node, _)| !self.named.contains_key(node));
+        let learned = self.addresses.iter().filter(|(node, _)| !self.pinned.contains_key(node));
         learned.map(|(_, address)| address)
     }
 }
@@ -104,10 +101,10 @@ mod tests {
         format!("127.0.0.1:{port}").parse().unwrap()
     }
 
-    fn owners() -> Owners {
-        let mut owners = Owners::default();
-        owners.note_address(NodeId(1), address(1));
-        owners.note_address(NodeId(2), address(2));
+    fn owners() -> OwnerCache {
+        let mut owners = OwnerCache::default();
+        owners.record_address(NodeId(1), address(1));
+        owners.record_address(NodeId(2), address(2));
         owners
     }
 
@@ -116,56 +113,56 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_of_an_older_epoch_does_not_come_back() {
+    fn ignores_owner_of_older_epoch() {
         let mut owners = owners();
-        owners.note_shard_count(4);
+        owners.record_shard_count(4);
         let shard = shard_of_str("k", 4);
-        owners.note_owner(shard, owned(1, 5));
+        owners.record_owner(shard, owned(1, 5));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(1)));
-        owners.note_owner(shard, owned(2, 7));
+        owners.record_owner(shard, owned(2, 7));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(2)));
         for epoch in [6, 7] {
-            owners.note_owner(shard, owned(1, epoch));
+            owners.record_owner(shard, owned(1, epoch));
             assert_eq!(owners.owner_address("w", "k"), Some(&address(2)), "epoch {epoch}");
         }
     }
 
     #[test]
-    fn a_key_that_was_called_once_has_a_known_owner_even_where_the_number_of_shards_is_not_known() {
+    fn learns_owner_without_shard_count() {
         let mut owners = owners();
         let shard = shard_of_str("k", 1024);
-        owners.note_shard("w", "k", shard);
-        owners.note_owner(shard, owned(2, 1));
+        owners.record_shard("w", "k", shard);
+        owners.record_owner(shard, owned(2, 1));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(2)));
         assert_eq!(owners.owner_address("other", "k"), None);
     }
 
     #[test]
-    fn an_owner_whose_address_is_not_known_is_none() {
+    fn owner_without_address_is_none() {
         let mut owners = owners();
-        owners.note_shard_count(1);
-        owners.note_owner(ShardId(0), owned(3, 1));
+        owners.record_shard_count(1);
+        owners.record_owner(ShardId(0), owned(3, 1));
         assert_eq!(owners.owner_address("w", "k"), None);
     }
 
     #[test]
-    fn a_given_address_counts_and_that_of_a_removed_node_is_forgotten() {
+    fn pinned_address_overrides_and_survives_removal() {
         let mut owners = owners();
-        owners.note_shard_count(1);
-        owners.note_owner(ShardId(0), owned(1, 1));
-        owners.name(NodeId(1), address(9));
+        owners.record_shard_count(1);
+        owners.record_owner(ShardId(0), owned(1, 1));
+        owners.pin_address(NodeId(1), address(9));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(9)));
         assert_eq!(owners.addresses().collect::<Vec<_>>(), [&address(2)]);
-        owners.keep_only(&BTreeSet::from([NodeId(1)]));
+        owners.retain_members(&BTreeSet::from([NodeId(1)]));
         assert_eq!(owners.addresses().count(), 0);
         assert_eq!(owners.owner_address("w", "k"), Some(&address(9)));
     }
 
     #[test]
-    fn workloads_are_not_remembered_without_end() {
+    fn limits_cached_workloads() {
         let mut owners = owners();
         for number in 0..=WORKLOADS_MAX {
-            owners.note_shard(&format!("w{number}"), "k", ShardId(0));
+            owners.record_shard(&format!("w{number}"), "k", ShardId(0));
         }
         assert!(owners.placements.len() <= WORKLOADS_MAX);
     }

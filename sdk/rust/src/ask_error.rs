@@ -1,25 +1,26 @@
-//! Why a question has no answer.
+//! Query errors.
 
 use std::fmt;
 
-/// Why a question has no answer. The call goes on.
+/// The error returned when a query fails. The call that sent the query continues.
 ///
-/// It reads as its case and its words: `declined: there is no such item`. A `?` makes a [`Failure::Failed`](crate::Failure) of that.
+/// It displays as its kind and message, such as `declined: there is no such item`. `?` converts it to a
+/// [`Failure::Failed`](crate::Failure) with that text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AskError {
-    /// No question can have this key, method or body.
+    /// The key, method or body is not valid for a query.
     Invalid(String),
-    /// There is no grant or no such workload, or the call is a question itself.
+    /// The grant is missing, the workload does not exist, or the current call is itself a query.
     Refused(String),
-    /// The object does not want to answer; the words are its own.
+    /// The queried object returned a failure, with this message.
     Declined(String),
-    /// It has trapped, tried to write or answered too much, or nobody has answered in time.
+    /// The queried object trapped, tried to write or exceeded the reply limit, or the query timed out.
     Failed(String),
 }
 
 impl AskError {
-    /// The words alone, without the case.
+    /// Returns the message without the kind.
     pub fn words(&self) -> &str {
         match self {
             AskError::Invalid(words)

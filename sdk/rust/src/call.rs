@@ -1,4 +1,4 @@
-//! One call: a key, what to do with it, the caller's bytes, and what surrounds it.
+//! A call's key, method and body, and access to its environment.
 
 use std::fmt;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::host::{Host, Level, Place};
 use crate::sender::{HEADER, Origin, Sender};
 
-/// What came with a call.
+/// The input of a call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) key: String,
@@ -18,7 +18,7 @@ pub(crate) struct Request {
     pub(crate) body: Vec<u8>,
 }
 
-/// A call to answer, and where it runs: the place, the settings and the log.
+/// An incoming call, with access to its shard information, settings and log.
 pub struct Call {
     request: Request,
     host: Rc<dyn Host>,
@@ -29,28 +29,28 @@ impl Call {
         Call { request, host }
     }
 
-    /// The key that picked the shard.
+    /// Returns the key that the call is addressed to, which determines the shard.
     pub fn key(&self) -> &str {
         &self.request.key
     }
 
-    /// Which operation is asked for; empty where the caller named none.
+    /// Returns the method, or an empty string if the caller gave none.
     pub fn method(&self) -> &str {
         &self.request.method
     }
 
-    /// The caller's headers, in order, names in lower case; hop-by-hop and `shardloom-*` ones are left out, but for
-    /// `shardloom-caller`, in which the node says who calls.
+    /// Returns the caller's headers in order, with lowercase names. The caller's hop-by-hop and `shardloom-*`
+    /// headers are removed. The node identifies the caller in `shardloom-caller`.
     pub fn headers(&self) -> &[(String, String)] {
         &self.request.headers
     }
 
-    /// The first header of a name, which is written in lower case.
+    /// Returns the first header with this name, which must be lowercase.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers().iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
-    /// Who has sent this call as a [message](crate::Messages); none for any other call.
+    /// Returns the sender if this call is a [message](crate::Messages), and `None` otherwise.
     pub fn sender(&self) -> Option<Sender> {
         match self.origin() {
             Origin::Message(sender) => Some(sender),
@@ -58,71 +58,72 @@ impl Call {
         }
     }
 
-    /// Where the call comes from. The node says so, and no client can.
+    /// Returns the origin of the call. The node sets it, and clients cannot forge it.
     pub fn origin(&self) -> Origin {
         self.header(HEADER).map_or(Origin::Client, Origin::of)
     }
 
-    /// The caller's bytes, whole.
+    /// Returns the request body.
     pub fn body(&self) -> &[u8] {
         &self.request.body
     }
 
-    /// The caller's bytes as text.
+    /// Returns the body as text.
     ///
     /// # Errors
-    /// `invalid` where they are not UTF-8.
+    /// Returns `invalid` if the body is not UTF-8.
     pub fn text(&self) -> Result<&str, Failure> {
         str::from_utf8(self.body()).map_err(|_| Failure::invalid("the body must be UTF-8"))
     }
 
-    /// The caller's bytes as what JSON says.
+    /// Deserializes the body as JSON.
     ///
     /// # Errors
-    /// `invalid` where they are not JSON of that form.
+    /// Returns `invalid` if the body is not valid JSON for `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(self.body())
             .map_err(|error| Failure::Invalid(format!("cannot deserialize the body: {error}")))
     }
 
-    /// The refusal of a method that the handler does not have, which it names in JSON, with those that it has.
+    /// Returns an `invalid` failure that names the unknown method, as a JSON string, and lists the available
+    /// `methods`.
     pub fn no_such_method(&self, methods: &[&str]) -> Failure {
         let method = serde_json::Value::from(self.method());
         Failure::Invalid(format!("there is no method {method}; available methods: {}", methods.join(", ")))
     }
 
-    /// Where and as what the handler runs now.
+    /// Returns the shard, node and workload version that the handler is running on.
     pub fn place(&self) -> Place {
         self.host.place()
     }
 
-    /// A setting that was given with the deploy; none where there is none of that name.
+    /// Returns a setting from the deploy, or `None` if it is not set.
     pub fn config(&self, key: &str) -> Option<String> {
         self.host.config(key)
     }
 
-    /// Writes a line to the node's log; `context` is any text that groups lines. Lines over the workload's rate are dropped
-    /// and counted.
+    /// Writes a line to the node's log. `context` is free text for grouping lines. Lines over the workload's
+    /// rate limit are dropped and counted.
     pub fn log(&self, level: Level, context: &str, message: &str) {
         self.host.log(level, context, message);
     }
 
-    /// Writes a line for whoever debugs the handler.
+    /// Logs at debug level, with the method as context.
     pub fn debug(&self, message: &str) {
         self.log(Level::Debug, self.method(), message);
     }
 
-    /// Writes a line for whoever watches the handler.
+    /// Logs at info level, with the method as context.
     pub fn info(&self, message: &str) {
         self.log(Level::Info, self.method(), message);
     }
 
-    /// Writes a line about a hazard.
+    /// Logs at warn level, with the method as context.
     pub fn warn(&self, message: &str) {
         self.log(Level::Warn, self.method(), message);
     }
 
-    /// Writes a line about a serious error.
+    /// Logs at error level, with the method as context.
     pub fn error(&self, message: &str) {
         self.log(Level::Error, self.method(), message);
     }

@@ -1,47 +1,47 @@
-//! A refusal: what the caller hears where there is no reply.
+//! The error that a handler returns to its caller.
 
 use std::fmt;
 
 use crate::ask_error::AskError;
 use crate::state_error::StateError;
 
-/// Why a handler does not answer with a reply. Nothing that the call wrote remains.
+/// The error that a handler returns instead of a reply. The call's writes are rolled back.
 ///
-/// The text goes to the caller. A `?` turns a [`StateError`] or an [`AskError`] into one.
+/// The message is sent to the caller. `?` converts a [`StateError`] or an [`AskError`] to a `Failure`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// The request makes no sense (HTTP 400).
+    /// The request is invalid (HTTP 400).
     Invalid(String),
-    /// What the request is about does not exist (HTTP 404).
+    /// The requested resource does not exist (HTTP 404).
     NotFound(String),
-    /// The request contradicts the state that it met (HTTP 409).
+    /// The request conflicts with the current state (HTTP 409).
     Conflict(String),
-    /// Anything else that the handler could not do (HTTP 422).
+    /// Any other handler error (HTTP 422).
     Failed(String),
 }
 
 impl Failure {
-    /// The request makes no sense.
+    /// Creates a [`Failure::Invalid`].
     pub fn invalid(words: impl Into<String>) -> Failure {
         Failure::Invalid(words.into())
     }
 
-    /// What the request is about does not exist.
+    /// Creates a [`Failure::NotFound`].
     pub fn not_found(words: impl Into<String>) -> Failure {
         Failure::NotFound(words.into())
     }
 
-    /// The request contradicts the state.
+    /// Creates a [`Failure::Conflict`].
     pub fn conflict(words: impl Into<String>) -> Failure {
         Failure::Conflict(words.into())
     }
 
-    /// The handler could not do it.
+    /// Creates a [`Failure::Failed`].
     pub fn failed(words: impl Into<String>) -> Failure {
         Failure::Failed(words.into())
     }
 
-    /// What the caller is told.
+    /// Returns the message that is sent to the caller.
     pub fn text(&self) -> &str {
         match self {
             Failure::Invalid(text)
@@ -67,7 +67,7 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 impl From<StateError> for Failure {
-    /// What is too large is the caller's doing, everything else the handler's.
+    /// Attributes oversized data to the caller (`Invalid`), and any other error to the handler (`Failed`).
     fn from(error: StateError) -> Failure {
         match error {
             StateError::TooLarge(words) => Failure::Invalid(words),
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_large_is_invalid_and_a_full_shard_is_not() {
+    fn only_too_large_maps_to_invalid() {
         assert_eq!(Failure::from(StateError::TooLarge("w".to_owned())), Failure::invalid("w"));
         assert!(matches!(Failure::from(StateError::QuotaExceeded), Failure::Failed(_)));
         assert!(matches!(Failure::from(StateError::Closed), Failure::Failed(_)));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_reads_as_its_kind_and_its_text() {
+    fn displays_kind_and_message() {
         assert_eq!(Failure::not_found("no such order").to_string(), "not found: no such order");
     }
 }

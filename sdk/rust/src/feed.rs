@@ -1,4 +1,4 @@
-//! What a call tells those who follow its object.
+//! Publishing events to an object's subscribers.
 
 use std::rc::Rc;
 
@@ -7,8 +7,8 @@ use crate::state_error::StateError;
 
 /// The feed of the call's object.
 ///
-/// A follower is a client that asks a question, and then gets the events after the answer. The header `shardloom-feed` of the answer
-/// names the topics that it gets, with commas between them, or `*` for all.
+/// A subscriber is a client that sends a query and then receives the events published after the reply. The
+/// reply's `shardloom-feed` header lists the subscribed topics, separated by commas, or `*` for all.
 ///
 /// ```
 /// use shardloom_guest::testing::{Shard, Told};
@@ -42,11 +42,11 @@ impl<'a> Feed<'a> {
         Feed { host }
     }
 
-    /// Tells followers of an event, once the call is committed.
+    /// Publishes an event, which subscribers receive after the call commits.
     ///
     /// # Errors
-    /// [`StateError::Invalid`] where there can be no such topic, [`StateError::TooLarge`] over a bound, [`StateError::Refused`] in a
-    /// question. Nothing is told then.
+    /// Returns [`StateError::Invalid`] for an invalid topic, [`StateError::TooLarge`] if a limit is exceeded,
+    /// and [`StateError::Refused`] in a query. Nothing is published on error.
     pub fn publish(&mut self, topic: &str, data: &str) -> Result<(), StateError> {
         #[cfg(target_arch = "wasm32")]
         return crate::imports::publish(topic, data);
@@ -54,10 +54,11 @@ impl<'a> Feed<'a> {
         self.host.publish(topic, data)
     }
 
-    /// Tells them at once, whatever becomes of the call. Nothing is kept: a hint may be missing, or come twice.
+    /// Sends an ephemeral event immediately, whether or not the call commits. The event is not stored, and
+    /// may be lost or duplicated.
     ///
     /// # Errors
-    /// As [`Feed::publish`].
+    /// Same as [`Feed::publish`].
     pub fn hint(&mut self, topic: &str, data: &str) -> Result<(), StateError> {
         #[cfg(target_arch = "wasm32")]
         return crate::imports::hint(topic, data);
@@ -65,11 +66,11 @@ impl<'a> Feed<'a> {
         self.host.hint(topic, data)
     }
 
-    /// Has the question of followers with this topic asked again, once the call is committed; `*` means all followers. They get
-    /// nothing more until the answer lets them go on.
+    /// Reruns the query of each subscriber to `topic` after the call commits. `*` selects all subscribers.
+    /// They receive no more events until the new reply allows it.
     ///
     /// # Errors
-    /// As [`Feed::publish`].
+    /// Same as [`Feed::publish`].
     pub fn recheck(&mut self, topic: &str) -> Result<(), StateError> {
         #[cfg(target_arch = "wasm32")]
         return crate::imports::recheck(topic);

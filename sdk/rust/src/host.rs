@@ -1,4 +1,4 @@
-//! What a handler gets from the host that runs it, whichever that is: a node of a cluster, or a test.
+//! The interface between a handler and its host, which is either a node or the test host.
 
 use std::time::Duration;
 
@@ -10,26 +10,26 @@ use crate::timer::{Due, Timer};
 /// A key and its value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// Where and as what a handler runs.
+/// The shard, node and workload version that a handler is running on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Place {
-    /// The shard whose requests come here, `0..shard_count`.
+    /// The shard number, in `0..shard_count`.
     pub shard: u32,
-    /// How many shards the cluster has; fixed when it was created.
+    /// The number of shards, which is fixed when the cluster is created.
     pub shard_count: u32,
-    /// The epoch under which the node owns the shard; it may rise between two calls.
+    /// The epoch in which the node owns the shard. It can increase between calls.
     pub epoch: u64,
-    /// The node: 16 hexadecimal digits.
+    /// The node ID, as 16 hexadecimal digits.
     pub node: String,
     /// The name under which the component is deployed.
     pub workload: String,
-    /// The version of that workload, counted up by each deploy.
+    /// The workload's version, which each deploy increments.
     pub version: u64,
 }
 
 impl Default for Place {
-    /// The place of a test: the only shard of the only node, owned since epoch 1.
+    /// Returns the values used in tests: one shard on one node, owned since epoch 1.
     fn default() -> Place {
         Place {
             shard: 0,
@@ -42,16 +42,16 @@ impl Default for Place {
     }
 }
 
-/// How much a line of the log matters.
+/// The severity of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// Values and the flow of control.
+    /// Variable values and control flow.
     Trace,
-    /// For whoever debugs the handler.
+    /// Information for debugging the handler.
     Debug,
-    /// For whoever watches it.
+    /// Information for monitoring the handler.
     Info,
-    /// A hazard.
+    /// A potential problem.
     Warn,
     /// A serious error.
     Error,
@@ -59,32 +59,32 @@ pub enum Level {
     Critical,
 }
 
-/// The host's side of a call: a cluster's node through the component's imports, or the world of a test.
+/// The host side of a call, implemented by the component's imports on a node and by the test host in tests.
 pub(crate) trait Host {
     /// Reads a value.
     fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
 
-    /// Writes a value, or refuses to and leaves all as it was.
+    /// Writes a value. Changes nothing on error.
     fn set(&self, key: &[u8], value: &[u8]) -> Result<(), StateError>;
 
-    /// Writes a value that is gone after so long, or refuses to and leaves all as it was.
+    /// Writes a value that expires `after` this long. Changes nothing on error.
     fn set_for(&self, key: &[u8], value: &[u8], after: Duration) -> Result<(), StateError>;
 
-    /// Has the call's object erased, or refuses to. In a component it is a function of `imports`, as `repeat_timer` is.
+    /// Erases the call's object. In a component this is a function in `imports`, like `repeat_timer`.
     #[cfg(not(target_arch = "wasm32"))]
     fn erase(&self) -> Result<(), StateError>;
 
-    /// Removes a key and its value, or refuses to and leaves all as it was.
+    /// Deletes a key. Changes nothing on error.
     fn delete(&self, key: &[u8]) -> Result<(), StateError>;
 
     /// Reads one page of rows, in order.
     fn scan(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row>;
 
-    /// Sets a timer of the call's key, or refuses to and leaves all as it was.
+    /// Sets a timer for the call's key. Changes nothing on error.
     fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError>;
 
-    /// The same for one that goes by the calendar. A component has all methods of this trait, used or not: so there this one
-    /// is a function of `imports`, and only a handler that calls it needs a node that has `calendar`.
+    /// Sets a calendar timer. A component includes every method of this trait, used or not, so there this is
+    /// a function in `imports` instead. That way, only handlers that call it require a node with `calendar`.
     #[cfg(not(target_arch = "wasm32"))]
     fn repeat_timer(
         &self,
@@ -94,17 +94,17 @@ pub(crate) trait Host {
         body: &[u8],
     ) -> Result<(), StateError>;
 
-    /// Removes a timer of the call's key; false where there is none.
+    /// Cancels a timer of the call's key. Returns false if it does not exist.
     fn cancel_timer(&self, name: &str) -> Result<bool, StateError>;
 
-    /// Reads one page of the timers of the call's key, by name.
+    /// Reads one page of the timers of the call's key, ordered by name.
     fn timers(&self, after: Option<&str>, timers_max: u32) -> Vec<Timer>;
 
-    /// Sends a message to a key of a workload, of this one if none is named; or refuses to.
+    /// Sends a message to a key of `workload`, which defaults to the current one.
     fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError>;
 
-    /// Asks an object of a workload, of this one if none is named. In a component this and the next three are functions of `imports`,
-    /// as `repeat_timer` is.
+    /// Queries an object of `workload`, which defaults to the current one. In a component, this method and
+    /// the next three are functions in `imports`, like `repeat_timer`.
     #[cfg(not(target_arch = "wasm32"))]
     fn question(
         self: std::rc::Rc<Self>,
@@ -114,19 +114,19 @@ pub(crate) trait Host {
         body: &[u8],
     ) -> Result<Vec<u8>, crate::AskError>;
 
-    /// Tells followers once the call is committed, or refuses to.
+    /// Publishes an event after the call commits.
     #[cfg(not(target_arch = "wasm32"))]
     fn publish(&self, topic: &str, data: &str) -> Result<(), StateError>;
 
-    /// Tells followers at once, or refuses to.
+    /// Sends an ephemeral event immediately.
     #[cfg(not(target_arch = "wasm32"))]
     fn hint(&self, topic: &str, data: &str) -> Result<(), StateError>;
 
-    /// Has followers checked again once the call is committed, or refuses to.
+    /// Rechecks subscribers after the call commits.
     #[cfg(not(target_arch = "wasm32"))]
     fn recheck(&self, topic: &str) -> Result<(), StateError>;
 
-    /// Tells where the handler runs.
+    /// Returns where the handler is running.
     fn place(&self) -> Place;
 
     /// Reads a setting.

@@ -1,4 +1,4 @@
-//! The component's side of a cluster: imports and exports as `wit/` has them. Only a guest has this module.
+//! The component's imports and exports, as defined in `wit/`. This module exists only on WebAssembly.
 
 use std::rc::Rc;
 use std::sync::Once;
@@ -9,7 +9,7 @@ use crate::host::{Host, Level, Place, Row};
 use crate::state_error::StateError;
 use crate::{AskError, Call, Dates, Due, Failure, Handler, State, Timer};
 
-/// What wit-bindgen makes of `wit/`.
+/// Bindings that wit-bindgen generates from `wit/`.
 #[allow(missing_docs, unsafe_code, unreachable_pub, clippy::all)]
 pub mod bindings {
     wit_bindgen::generate!({
@@ -27,10 +27,10 @@ use bindings::shardloom::shard::{
 };
 use bindings::wasi::{config, logging::logging};
 
-/// Answers one request by a handler.
+/// Runs `handler` on one request.
 ///
 /// # Errors
-/// The handler's own failure.
+/// Returns the handler's failure.
 pub fn answer(request: handler::Request, handler: Handler) -> Result<handler::Reply, handler::Failure> {
     log_panics();
     let host: Rc<dyn Host> = Rc::new(Imports);
@@ -47,7 +47,8 @@ pub fn answer(request: handler::Request, handler: Handler) -> Result<handler::Re
     }
 }
 
-/// A panic ends in a trap, which says where and not why: what it says goes to the log first. A guest has no standard error.
+/// Logs panic messages. A panic becomes a trap, which has a location but no message, and a guest has no
+/// stderr.
 fn log_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -57,7 +58,7 @@ fn log_panics() {
     });
 }
 
-/// The imports of the component.
+/// The [`Host`] that calls the component's imports.
 struct Imports;
 
 impl Host for Imports {
@@ -121,7 +122,7 @@ impl Host for Imports {
     }
 
     fn config(&self, key: &str) -> Option<String> {
-        // A node reads settings from its memory: there is no source behind it that could fail.
+        // A node reads settings from memory, so this cannot fail.
         config::store::get(key).ok().flatten()
     }
 
@@ -138,7 +139,7 @@ impl Host for Imports {
     }
 }
 
-/// Sets a timer that goes by the calendar, or refuses to and leaves all as it was.
+/// Sets a calendar timer. Changes nothing on error.
 pub(crate) fn repeat_timer(
     name: &str,
     dates: Dates<'_>,
@@ -150,7 +151,7 @@ pub(crate) fn repeat_timer(
     calendar::repeat(name, &dates, method, body).map_err(no_timer)
 }
 
-/// Has the call's object erased, or refuses to.
+/// Erases the call's object.
 pub(crate) fn erase() -> Result<(), StateError> {
     erasure::erase().map_err(|error| match error {
         store::StoreError::TooLarge(words) => StateError::Invalid(words),
@@ -158,7 +159,7 @@ pub(crate) fn erase() -> Result<(), StateError> {
     })
 }
 
-/// Asks an object of a workload, of this one if none is named.
+/// Queries an object of `workload`, which defaults to the current one.
 pub(crate) fn ask(workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<Vec<u8>, AskError> {
     questions::ask(workload, key, method, body).map_err(|error| match error {
         questions::AskError::Invalid(words) => AskError::Invalid(words),
@@ -168,17 +169,17 @@ pub(crate) fn ask(workload: Option<&str>, key: &str, method: &str, body: &[u8]) 
     })
 }
 
-/// Tells followers once the call is committed, or refuses to.
+/// Publishes an event after the call commits.
 pub(crate) fn publish(topic: &str, data: &str) -> Result<(), StateError> {
     feed::publish(topic, data).map_err(not_told)
 }
 
-/// Tells followers at once, or refuses to.
+/// Sends an ephemeral event immediately.
 pub(crate) fn hint(topic: &str, data: &str) -> Result<(), StateError> {
     feed::hint(topic, data).map_err(not_told)
 }
 
-/// Has followers checked again once the call is committed, or refuses to.
+/// Rechecks subscribers after the call commits.
 pub(crate) fn recheck(topic: &str) -> Result<(), StateError> {
     feed::recheck(topic).map_err(not_told)
 }

@@ -1,6 +1,7 @@
-//! Shard handlers for Shardloom in ordinary Rust.
+//! Write Shardloom shard handlers in plain Rust.
 //!
-//! A handler is a function from a call and the shard's state to a reply or a failure. [`handler!`] makes a component of it:
+//! A handler is a function that takes a call and the state, and returns a reply or a failure. [`handler!`]
+//! exports it from a component:
 //!
 //! ```
 //! use shardloom_guest::{Call, Failure, Reply, State};
@@ -16,7 +17,7 @@
 //! }
 //! ```
 //!
-//! [`testing`] runs it in an ordinary `#[test]`, on the machine that compiles it:
+//! [`testing`] runs a handler natively, in an ordinary `#[test]`:
 //!
 //! ```
 //! # use shardloom_guest::{Call, Failure, Reply, State};
@@ -29,10 +30,14 @@
 //! assert_eq!(shard.value("apple").as_deref(), Some(&b"red"[..]));
 //! ```
 //!
-//! The crate knows `wit/` and nothing else of Shardloom. In reading order: [`Call`], [`Reply`] and [`Failure`] are what a
-//! handler speaks in, [`State`] and [`Map`] what it keeps, [`Timers`] what it does later, [`Messages`] what it has others do,
-//! [`Questions`] what it asks them, [`Feed`] what it tells its followers, [`testing`] what tests it; `host` is the seam between the two
-//! hosts, and `imports` the one that is a cluster.
+//! The crate depends on `wit/` and on no other part of Shardloom. In reading order:
+//!
+//! - [`Call`], [`Reply`] and [`Failure`] are a handler's input and results.
+//! - [`State`] and [`Map`] store data.
+//! - [`Timers`] schedules calls, [`Messages`] sends one-way calls, and [`Questions`] sends queries.
+//! - [`Feed`] publishes events to subscribers.
+//! - [`testing`] runs a handler in unit tests.
+//! - `host` abstracts over a node and the test host, and `imports` implements it for a node.
 
 mod ask_error;
 mod call;
@@ -69,14 +74,14 @@ pub use state_error::StateError;
 pub use timer::{Dates, Due, Timer};
 pub use timers::Timers;
 
-/// What [`handler!`] takes: a function that answers calls.
+/// The type of function that [`handler!`] exports.
 ///
-/// It must not rely on memory of its own from call to call: that is a cache, which may be lost at any time.
+/// A handler must not rely on its memory between calls. Treat memory as a cache that can be lost at any time.
 pub type Handler = fn(&Call, &mut State) -> Result<Reply, Failure>;
 
-/// Exports a function as the component's handler; once in a crate, which must be a `cdylib`.
+/// Exports a function as the component's handler. Use it once per crate. The crate must be a `cdylib`.
 ///
-/// On other targets than WebAssembly it only checks the function's type, so that `cargo test` works as ever.
+/// On targets other than WebAssembly it only checks the function's type, so `cargo test` works as usual.
 #[macro_export]
 macro_rules! handler {
     ($handle:path) => {

@@ -1,4 +1,4 @@
-//! A part of the state that reads like a map: keys of one kind to values of one kind, in the order of the keys.
+//! A typed, ordered map over part of the state.
 
 use std::marker::PhantomData;
 
@@ -8,13 +8,13 @@ use serde::de::DeserializeOwned;
 use crate::state::{self, State};
 use crate::state_error::StateError;
 
-/// The rows whose keys begin with one prefix, as a map from `K` to `V`; values are kept as JSON.
+/// A map from `K` to `V`, stored in the rows whose keys start with a prefix. Values are stored as JSON.
 ///
-/// It can be a constant. No map's prefix may begin with another's, or they share rows: end each with a character that is in no other
-/// place, such as `/`.
+/// A `Map` can be a constant. If one map's prefix starts with another's, the two share rows. To avoid that,
+/// end each prefix with a character that appears nowhere else in it, such as `/`.
 ///
-/// The state is the whole shard's, and a shard has many keys: what belongs to one of them is in the map [`Map::of`] that key, and no call
-/// for another one sees it.
+/// In shard scope, all keys of a shard share one state. Use [`Map::of`] to give each key its own map, which
+/// calls for other keys do not see.
 ///
 /// ```
 /// use shardloom_guest::{Call, Failure, Map, Reply, State};
@@ -35,59 +35,60 @@ use crate::state_error::StateError;
 /// ```
 pub struct Map<K, V> {
     prefix: &'static str,
-    /// What is behind the prefix in all rows: the key that they belong to, if it is the map of one.
+    /// The bytes that follow the prefix in every row key. They encode the owning key of a per-key map.
     of: Vec<u8>,
     kinds: PhantomData<fn(K) -> V>,
 }
 
-/// A key of a [`Map`]: bytes whose order is the order of the keys.
+/// A key of a [`Map`]. Its byte encoding must sort in the same order as the keys.
 pub trait Key: Sized {
-    /// The key as bytes.
+    /// Encodes the key as bytes.
     fn encode(&self) -> Vec<u8>;
 
-    /// The key of these bytes; none where they are not what [`Key::encode`] gives.
+    /// Decodes a key. Returns `None` if `bytes` is not an output of [`Key::encode`].
     fn decode(bytes: &[u8]) -> Option<Self>;
 }
 
 impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
-    /// The map of the rows whose keys begin with `prefix`.
+    /// Creates a map over the rows whose keys start with `prefix`.
     pub const fn new(prefix: &'static str) -> Map<K, V> {
         Map { prefix, of: Vec::new(), kinds: PhantomData }
     }
 
-    /// The map of one key of the shard: it shares no row with that of another key. Rows that were written through the whole map are in none of
-    /// them, and its `iter` finds all of theirs: use one or the other.
+    /// Returns the map for one key of the shard, which shares no rows with the maps of other keys. Do not mix
+    /// per-key maps with the parent map: they do not contain its rows, but its `iter` finds all of theirs.
     pub fn of(&self, key: &str) -> Map<K, V> {
-        // The length keeps keys apart of which one begins with the other.
+        // The length separates two keys where one is a prefix of the other.
         let length = (key.len() as u64).to_be_bytes();
         Map { prefix: self.prefix, of: [&self.of, &length[..], key.as_bytes()].concat(), kinds: PhantomData }
     }
 
-    /// Reads the value of a key; none where it has none.
+    /// Returns the value of `key`, or `None` if there is none.
     ///
     /// # Errors
-    /// [`StateError::Damaged`] where it is not of the form of `V`.
+    /// Returns [`StateError::Damaged`] if the value cannot be deserialized as `V`.
     pub fn get(&self, state: &State, key: &K) -> Result<Option<V>, StateError> {
         state.json(self.row(key))
     }
 
-    /// Writes the value of a key, over the one that it may have.
+    /// Writes the value of `key`, replacing any existing value.
     ///
     /// # Errors
-    /// As [`State::set_json`].
+    /// Same as [`State::set_json`].
     pub fn insert(&self, state: &mut State, key: &K, value: &V) -> Result<(), StateError> {
         state.set_json(self.row(key), value)
     }
 
-    /// Removes a key and its value; it is no error where there is none.
+    /// Removes `key`. A missing key is not an error.
     ///
     /// # Errors
-    /// As [`State::delete`].
+    /// Same as [`State::delete`].
     pub fn remove(&self, state: &mut State, key: &K) -> Result<(), StateError> {
         state.delete(self.row(key))
     }
 
-    /// Reads all keys and values, in the order of the keys; [`StateError::Damaged`] in place of those of another form.
+    /// Iterates over all entries in key order. Yields [`StateError::Damaged`] for an entry that cannot be
+    /// decoded.
     pub fn iter<'a>(
         &self,
         state: &'a State,
@@ -104,7 +105,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
         [self.begin(), key.encode()].concat()
     }
 
-    /// What the keys of all its rows begin with.
+    /// Returns the prefix of all row keys in this map.
     fn begin(&self) -> Vec<u8> {
         [self.prefix.as_bytes(), &self.of].concat()
     }
@@ -137,7 +138,7 @@ impl Key for Vec<u8> {
 }
 
 impl Key for u64 {
-    /// Big-endian, so that bytes are ordered as numbers are.
+    /// Uses big-endian, so that byte order matches numeric order.
     fn encode(&self) -> Vec<u8> {
         self.to_be_bytes().to_vec()
     }
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_in_the_order_of_numbers() {
+    fn integer_keys_sort_numerically() {
         let mut shard = Shard::new(numbers);
         for number in ["300", "2", "70000"] {
             shard.call("k", "insert", number).unwrap();
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_another_form_is_an_error_and_not_skipped() {
+    fn malformed_row_is_an_error() {
         let mut shard = Shard::new(numbers);
         assert!(matches!(shard.call("k", "spoil", ""), Err(Failure::Failed(_))));
         assert_eq!(shard.rows().count(), 0);
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn two_keys_on_one_shard_do_not_see_each_others_rows() {
+    fn per_key_maps_are_isolated() {
         let mut shard = Shard::new(notes);
         let keys = ["ada", "ad", "", "ada/a", "bob"];
         for key in keys {
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_other_prefixes_are_not_in_the_map() {
+    fn excludes_rows_of_other_prefixes() {
         let mut shard = Shard::new(numbers).with_row("m", "1").with_row("n", "1").with_row("n0", "1");
         assert_eq!(shard.call("k", "", "").unwrap().body, b"[]");
     }

@@ -1,15 +1,16 @@
-//! Calls that other keys carry out, and that nobody waits for.
+//! Durable one-way calls to other keys.
 
 use std::rc::Rc;
 
 use crate::host::Host;
 use crate::state_error::StateError;
 
-/// Messages to other keys, of this workload or another.
+/// Sends messages to other keys, in this workload or another.
 ///
-/// The receiving key's handler is called with the message's method and body: once in effect, whatever fails meanwhile, and in the
-/// order in which one key has sent to another. [`Call::sender`](crate::Call::sender) tells it who has. Like what is written
-/// to the state, messages are sent only if the call answers with a reply.
+/// The receiving key's handler is called with the message's method and body. Each message takes effect
+/// exactly once, despite failures, and messages from one key to another arrive in order.
+/// [`Call::sender`](crate::Call::sender) identifies the sender. Like writes to the state, messages are sent
+/// only if the call returns a reply.
 ///
 /// ```
 /// use shardloom_guest::testing::Shard;
@@ -48,15 +49,16 @@ impl<'a> Messages<'a> {
     /// Sends a message to a key of this workload.
     ///
     /// # Errors
-    /// The key or the method cannot be, or something is over a bound or the quota; nothing is sent then.
+    /// Fails if the key or method is invalid, or if a limit or the quota is exceeded. Nothing is sent on
+    /// error.
     pub fn send(&mut self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<(), StateError> {
         self.host.send(None, key, method, body.as_ref())
     }
 
-    /// Sends a message to a key of another workload, which this one was granted with `--grant call:WORKLOAD`.
+    /// Sends a message to a key of another workload. Requires `--grant call:WORKLOAD`.
     ///
     /// # Errors
-    /// As [`Messages::send`], and where there is no such workload, or no grant.
+    /// Same as [`Messages::send`]. Also fails if the workload does not exist or the grant is missing.
     pub fn send_to(
         &mut self,
         workload: &str,

@@ -1,17 +1,18 @@
-//! Calls that may not write, and whose answers the handler waits for.
+//! Queries: read-only calls whose replies the handler waits for.
 
 use std::rc::Rc;
 
 use crate::ask_error::AskError;
 use crate::host::Host;
 
-/// Questions to other objects, of this workload or another.
+/// Sends queries to other objects, in this workload or another.
 ///
-/// The object's handler is called with the question's method and body, and the body of its reply is the answer. It may neither
-/// write, send, publish nor ask. [`Call::origin`](crate::Call::origin) tells it who asks.
+/// The target's handler is called with the query's method and body, and the query returns the body of its
+/// reply. That handler may not write, send messages, publish or query. [`Call::origin`](crate::Call::origin)
+/// identifies the querying object.
 ///
-/// The call's transaction does not cover the answer: the object may change before the call ends. An object that asks itself
-/// answers as it was before the call.
+/// A query is not part of the call's transaction, so the target may change before the call ends. An object
+/// that queries itself sees its state from before the call.
 ///
 /// ```
 /// use shardloom_guest::testing::Shard;
@@ -42,18 +43,19 @@ impl<'a> Questions<'a> {
         Questions { host }
     }
 
-    /// Asks an object of this workload.
+    /// Queries an object of this workload.
     ///
     /// # Errors
-    /// There is no answer; the call goes on.
+    /// Returns an [`AskError`] if the query gets no reply. The current call continues.
     pub fn ask(&self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Vec<u8>, AskError> {
         self.put(None, key, method, body.as_ref())
     }
 
-    /// Asks an object of another workload, which this one was granted with `--grant ask:WORKLOAD`.
+    /// Queries an object of another workload. Requires `--grant ask:WORKLOAD`.
     ///
     /// # Errors
-    /// As [`Questions::ask`]; [`AskError::Refused`] where there is no such workload, or no grant.
+    /// Same as [`Questions::ask`]. Returns [`AskError::Refused`] if the workload does not exist or the
+    /// grant is missing.
     pub fn ask_of(
         &self,
         workload: &str,

@@ -1,38 +1,38 @@
-//! Where a call comes from, as the host tells the key that gets it.
+//! The origin of a call, as reported by the host.
 
-/// Who has sent a message, or asks a question.
+/// The object that sent a message or a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sender {
-    /// The workload.
+    /// The sender's workload.
     pub workload: String,
-    /// The key, which can be sent an answer.
+    /// The sender's key. To reply, send a message to it.
     pub key: String,
 }
 
-/// Where a call comes from.
+/// The origin of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
-    /// A client calls or asks. The question that opens a socket is a client's, too.
+    /// A call or query from a client, including the query that opens a WebSocket.
     Client,
-    /// The timer of this name is due.
+    /// The timer with this name fired.
     Timer(String),
-    /// An object has sent a message.
+    /// A message from an object.
     Message(Sender),
-    /// An object asks; or none, where an admin asks all objects.
+    /// A query from an object, or `None` if an admin is querying all objects.
     Question(Option<Sender>),
-    /// The socket with this id has got a message, or has ended.
+    /// The WebSocket with this ID received a message or closed.
     Socket(String),
-    /// The node says something that this SDK does not know.
+    /// An origin that this SDK does not recognize.
     Unknown,
 }
 
-/// The header that says who calls, if that is no client.
+/// The header that identifies the origin of any call that is not from a client.
 pub(crate) const HEADER: &str = "shardloom-from";
 
 impl Origin {
-    /// Reads the header.
+    /// Parses the value of [`HEADER`].
     pub(crate) fn of(header: &str) -> Origin {
         let known = match header.split_once(' ') {
             Some(("timer", name)) => Some(Origin::Timer(name.to_owned())),
@@ -46,14 +46,14 @@ impl Origin {
 }
 
 impl Sender {
-    /// Reads a workload, a space and a key.
+    /// Parses `WORKLOAD KEY`.
     fn of(who: &str) -> Option<Sender> {
         let (workload, key) = who.split_once(' ')?;
         Some(Sender { workload: workload.to_owned(), key: decoded(key)? })
     }
 }
 
-/// Text without its percent-encoding.
+/// Percent-decodes `text`.
 fn decoded(text: &str) -> Option<String> {
     let mut bytes = text.bytes();
     let mut decoded = Vec::with_capacity(text.len());
@@ -76,7 +76,7 @@ mod tests {
     use crate::testing::Shard;
 
     #[test]
-    fn any_key_comes_back() {
+    fn decodes_any_key() {
         for (key, encoded) in [("ada", "ada"), ("a b/ü%", "a%20b%2F%C3%BC%25"), ("", "")] {
             let sender = Sender { workload: "w".to_owned(), key: key.to_owned() };
             assert_eq!(Origin::of(&format!("message w {encoded}")), Origin::Message(sender.clone()));
@@ -85,21 +85,21 @@ mod tests {
     }
 
     #[test]
-    fn timers_admins_and_sockets_are_told_apart() {
+    fn parses_timer_admin_and_socket_origins() {
         assert_eq!(Origin::of("timer green tea"), Origin::Timer("green tea".to_owned()));
         assert_eq!(Origin::of("question"), Origin::Question(None));
         assert_eq!(Origin::of("socket 7f"), Origin::Socket("7f".to_owned()));
     }
 
     #[test]
-    fn what_cannot_be_read_is_neither_a_client_nor_an_admin() {
+    fn malformed_origin_is_unknown() {
         for header in ["", "message w", "message w %4", "question w", "question w %zz", "socket", "owl 1"] {
             assert_eq!(Origin::of(header), Origin::Unknown, "{header}");
         }
     }
 
     #[test]
-    fn only_a_message_has_a_sender() {
+    fn only_messages_have_senders() {
         let mut shard =
             Shard::new(|call, _| Ok(Reply::text(call.sender().map(|by| by.key).unwrap_or_default())));
         for (from, key) in

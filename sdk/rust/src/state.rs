@@ -1,4 +1,4 @@
-//! The state of the shard: keys and values, ordered by the bytes of the keys.
+//! The workload's key-value state, ordered by key bytes.
 
 use std::fmt;
 use std::rc::Rc;
@@ -14,14 +14,15 @@ use crate::questions::Questions;
 use crate::state_error::StateError;
 use crate::timers::Timers;
 
-/// Rows that one page of a scan is asked for: as many as a host gives.
+/// Rows requested per page of a scan. This is the host's maximum.
 const PAGE_ROWS: u32 = 1_000;
 
-/// What the workload keeps on this shard, for all keys of the shard together.
+/// The workload's key-value state. In object scope it is private to the call's key. In shard scope, all keys
+/// of the shard share it.
 ///
-/// A call is one transaction: it reads its own writes, and they are kept, all of them, only if it answers with a reply. After
-/// a failure or a trap nothing of them remains. The caller gets the reply once they are on the disks of a majority of the
-/// shard's replicas.
+/// A call is one transaction. It reads its own writes, which commit atomically only if it returns a reply. A
+/// failure or a trap rolls them back. The caller receives the reply once the writes are on disk on a majority
+/// of the shard's replicas.
 ///
 /// ```
 /// use shardloom_guest::{Call, Failure, Reply, State};
@@ -45,35 +46,35 @@ impl State {
         State { host }
     }
 
-    /// The timers of the call's key: calls that the workload makes to itself later.
+    /// Returns the timers of the call's key, which schedule future calls to that key.
     pub fn timers(&mut self) -> Timers<'_> {
         Timers::new(&self.host)
     }
 
-    /// Messages to other keys: calls that nobody waits for.
+    /// Returns a handle for sending messages (one-way calls) to other keys.
     pub fn messages(&mut self) -> Messages<'_> {
         Messages::new(&self.host)
     }
 
-    /// Questions to other objects: calls that may not write.
+    /// Returns a handle for sending queries (read-only calls) to other objects.
     pub fn questions(&self) -> Questions<'_> {
         Questions::new(&self.host)
     }
 
-    /// What tells those who follow the object of the call.
+    /// Returns a handle for publishing to the subscribers of the call's object.
     pub fn feed(&mut self) -> Feed<'_> {
         Feed::new(&self.host)
     }
 
-    /// Reads a value; none where the key has none.
+    /// Returns the value of `key`, or `None` if there is none.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<Vec<u8>> {
         self.host.get(key.as_ref())
     }
 
-    /// Reads a value that is text.
+    /// Reads a value as text.
     ///
     /// # Errors
-    /// [`StateError::Damaged`] where it is not UTF-8.
+    /// Returns [`StateError::Damaged`] if the value is not UTF-8.
     pub fn text(&self, key: impl AsRef<[u8]>) -> Result<Option<String>, StateError> {
         let text = |_| StateError::Damaged("a value is not UTF-8".to_owned());
         self.get(key).map(|value| String::from_utf8(value).map_err(text)).transpose()
@@ -82,20 +83,20 @@ impl State {
     /// Reads a value that was written by [`State::set_json`].
     ///
     /// # Errors
-    /// [`StateError::Damaged`] where it is not JSON of that form.
+    /// Returns [`StateError::Damaged`] if the value is not valid JSON for `T`.
     pub fn json<T: DeserializeOwned>(&self, key: impl AsRef<[u8]>) -> Result<Option<T>, StateError> {
         self.get(key).map(|value| decode(&value)).transpose()
     }
 
-    /// Writes a value, bytes or text, over the one that the key may have.
+    /// Writes a value, as bytes or text, replacing any existing value.
     ///
     /// # Errors
-    /// Over a bound or the quota; the state is as before then.
+    /// Fails if a limit or the quota is exceeded. The state is unchanged on error.
     pub fn set(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), StateError> {
         self.host.set(key.as_ref(), value.as_ref())
     }
 
-    /// Writes a value that is gone after so long. A later [`State::set`] keeps the value for good.
+    /// Writes a value with a TTL, after which it is deleted. A later [`State::set`] removes the TTL.
     ///
     /// ```
     /// use std::time::Duration;
@@ -115,7 +116,7 @@ impl State {
     /// ```
     ///
     /// # Errors
-    /// As [`State::set`].
+    /// Same as [`State::set`].
     pub fn set_for(
         &mut self,
         key: impl AsRef<[u8]>,
@@ -125,11 +126,12 @@ impl State {
         self.host.set_for(key.as_ref(), value.as_ref(), after)
     }
 
-    /// Erases the object of the call once the call has replied: its values, its timers, the messages that wait for it, and the
-    /// replies of earlier calls. What this call writes goes, too; the messages that it sends arrive.
+    /// Erases the call's object once the call has replied: its values, timers, pending incoming messages, and
+    /// the stored replies of earlier calls. This call's writes are erased too, but the messages that it sends
+    /// are delivered.
     ///
     /// # Errors
-    /// [`StateError::Invalid`] where the state belongs to the shard.
+    /// Returns [`StateError::Invalid`] in shard scope.
     pub fn erase(&mut self) -> Result<(), StateError> {
         #[cfg(target_arch = "wasm32")]
         return crate::imports::erase();
@@ -140,7 +142,7 @@ impl State {
     /// Writes a value as JSON.
     ///
     /// # Errors
-    /// As [`State::set`], and for a value that JSON has no form for.
+    /// Same as [`State::set`]. Also fails if the value cannot be serialized as JSON.
     pub fn set_json(
         &mut self,
         key: impl AsRef<[u8]>,
@@ -149,16 +151,16 @@ impl State {
         self.set(key, encode(value)?)
     }
 
-    /// Removes a key and its value; it is no error where there is none.
+    /// Deletes `key`. A missing key is not an error.
     ///
     /// # Errors
-    /// Over a bound; the state is as before then.
+    /// Fails if a limit is exceeded. The state is unchanged on error.
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<(), StateError> {
         self.host.delete(key.as_ref())
     }
 
-    /// Reads all rows in order, from `start` and before `end`, or to the last one where there is no end. They are fetched
-    /// page by page, as the caller goes on.
+    /// Iterates in key order from `start` (inclusive) to `end` (exclusive), or to the last row if `end` is
+    /// `None`. Rows are fetched lazily, one page at a time.
     pub fn scan(&self, start: impl AsRef<[u8]>, end: Option<&[u8]>) -> Rows<'_> {
         Rows {
             state: self,
@@ -168,14 +170,14 @@ impl State {
         }
     }
 
-    /// Reads all rows in order whose keys begin with `prefix`.
+    /// Iterates in key order over the rows whose keys start with `prefix`.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Rows<'_> {
         let prefix = prefix.as_ref();
         self.scan(prefix, after_prefix(prefix).as_deref())
     }
 }
 
-/// The first key after all that begin with `prefix`; none where there is no such key.
+/// Returns the first key that sorts after every key with this prefix, if there is one.
 fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut end = prefix[..=last].to_vec();
@@ -193,10 +195,10 @@ pub(crate) fn encode(value: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, State
         .map_err(|error| StateError::Damaged(format!("a value cannot be serialized as JSON: {error}")))
 }
 
-/// Rows of a scan, in order.
+/// An iterator over the rows of a scan, in key order.
 pub struct Rows<'a> {
     state: &'a State,
-    /// Where the next page begins; none after the last one.
+    /// The start of the next page, or `None` after the last page.
     next: Option<Vec<u8>>,
     end: Option<Vec<u8>>,
     page: std::vec::IntoIter<Row>,
@@ -211,7 +213,8 @@ impl Iterator for Rows<'_> {
         }
         let start = self.next.take()?;
         let page = self.state.host.scan(&start, self.end.as_deref(), PAGE_ROWS);
-        // The first key after the last one. A page that is not full may still not be the last: it is bounded in bytes, too.
+        // Continue just after the last key. A short page is not necessarily the last, because pages also have
+        // a byte limit.
         self.next = page.last().map(|(key, _)| [key, &[0][..]].concat());
         self.page = page.into_iter();
         self.page.next()
@@ -235,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_prefix_is_the_first_key_after_all_that_begin_with_it() {
+    fn after_prefix_returns_upper_bound() {
         assert_eq!(after_prefix(b"ab").as_deref(), Some(&b"ac"[..]));
         assert_eq!(after_prefix(b"a\xff\xff").as_deref(), Some(&b"b"[..]));
         assert_eq!(after_prefix(b"\xff\xff"), None);

@@ -1,24 +1,25 @@
-//! What can go wrong with the state.
+//! State errors.
 
 use std::fmt;
 
-/// Why a write was not taken, or a value is not what it should be. The call goes on, with the state as it was.
+/// The error returned when a write is rejected or a value is malformed. The call continues, with the state
+/// unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StateError {
-    /// The key, the value, or all writes of the call together are over a bound, which the text names.
+    /// The key, the value or the call's total writes exceed a limit. The message names the limit.
     TooLarge(String),
-    /// No timer can have this name or date, or no message this method, or neither can belong to this key; or there can be no
-    /// such topic. The text says why.
+    /// The timer name, due time, message method or topic is invalid, or the key is not valid for a timer or
+    /// message. The error message gives the reason.
     Invalid(String),
-    /// No message may go to this workload: there is none, or no grant for it. Or the call is a question, which tells
-    /// followers nothing.
+    /// The message's target workload does not exist or is not granted, or a query tried to publish to
+    /// subscribers.
     Refused(String),
-    /// With this write the workload would keep more bytes on the shard than it may.
+    /// The write would exceed the workload's storage quota on this shard.
     QuotaExceeded,
-    /// The reply has begun: nothing can be written any more.
+    /// The reply has started, so no more writes are allowed.
     Closed,
-    /// A value is not of the form that was asked for, or has none in JSON.
+    /// A value cannot be decoded as the requested type, or cannot be serialized as JSON.
     Damaged(String),
 }
 

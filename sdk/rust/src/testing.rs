@@ -1,7 +1,9 @@
-//! A handler's test without a cluster: one shard, whose state `shardloom world` keeps by the rules of a node.
+//! Tests a handler without a cluster. The test host, `shardloom world`, simulates one shard with the same
+//! rules as a node.
 //!
-//! In reading order: [`Shard`], what a test speaks to; [`Bounds`], what a call may write; [`Told`], what followers hear; `desk`,
-//! what a handler speaks to; `answers`, what its questions get; `pipe`, the way to that program.
+//! In reading order: [`Shard`] is the test API, [`Bounds`] holds a call's limits, and [`Told`] is a
+//! notification to subscribers. `desk` implements the handler's host, `answers` handles its queries, and
+//! `pipe` connects to the test host.
 
 mod answers;
 mod bounds;
@@ -24,38 +26,38 @@ use crate::{AskError, Failure, Handler, Reply};
 use desk::Desk;
 use pipe::{Said, text};
 
-/// A line that a handler has logged.
+/// A line that a handler logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// How much it matters.
+    /// The severity.
     pub level: Level,
-    /// What groups lines.
+    /// Free text for grouping lines.
     pub context: String,
-    /// The text.
+    /// The log message.
     pub message: String,
 }
 
-/// A message that a call has sent.
+/// A message that a call sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// Who has sent it.
+    /// The sending object.
     pub from: Sender,
-    /// The workload that it is for.
+    /// The target workload.
     pub workload: String,
-    /// The key that it is for.
+    /// The target key.
     pub key: String,
-    /// What it calls.
+    /// The method to call.
     pub method: String,
-    /// What the call brings.
+    /// The body of the call.
     pub body: Vec<u8>,
 }
 
-/// A shard that runs one handler.
+/// A simulated shard that runs one handler.
 ///
-/// As on a node, a call is a transaction, a scan is ordered and comes in pages, and writes and replies have bounds. Name, scope,
-/// limits, grants and settings are those of the project's `shardloom.toml`. What is not as on a node:
-/// run time, memory and the rate of the log have none here.
+/// As on a node, each call is a transaction, scans are ordered and paged, and writes and replies have limits.
+/// The name, scope, limits, grants and settings come from the project's `shardloom.toml`. Unlike on a node,
+/// run time, memory and log rate are unlimited.
 ///
 /// ```
 /// use shardloom_guest::testing::Shard;
@@ -78,24 +80,24 @@ pub struct Message {
 #[derive(Debug)]
 pub struct Shard {
     desk: Rc<Desk>,
-    /// Those that the test has set; else writes have the project's.
+    /// Limits set by the test. If `None`, writes use the project's limits.
     bounds: Option<Bounds>,
 }
 
 impl Shard {
-    /// An empty shard.
+    /// Creates an empty shard.
     pub fn new(handler: Handler) -> Shard {
         Shard { desk: Rc::new(Desk::open(handler)), bounds: None }
     }
 
-    /// The same with a setting, as `shardloom deploy --config` gives it.
+    /// Adds a setting, like `shardloom deploy --config`.
     #[must_use]
     pub fn with_config(self, key: &str, value: &str) -> Shard {
         self.desk.config.borrow_mut().insert(key.to_owned(), value.to_owned());
         self
     }
 
-    /// The same at another place.
+    /// Changes the [`Place`] that the handler sees.
     #[must_use]
     pub fn at(self, change: impl FnOnce(&mut Place)) -> Shard {
         change(&mut self.desk.place.borrow_mut());
@@ -103,7 +105,7 @@ impl Shard {
         self
     }
 
-    /// The same with other bounds.
+    /// Overrides the limits.
     #[must_use]
     pub fn with_bounds(mut self, bounds: Bounds) -> Shard {
         self.bounds = Some(bounds);
@@ -111,8 +113,8 @@ impl Shard {
         self
     }
 
-    /// The same with a function that answers for the objects of another workload, by key, method and body. Those of the handler's own
-    /// workload are answered by the handler.
+    /// Mocks the queries to another workload with a function of key, method and body. Queries to the
+    /// handler's own workload run the handler.
     #[must_use]
     pub fn with_answers(
         self,
@@ -123,22 +125,22 @@ impl Shard {
         self
     }
 
-    /// The same with a row in its state. Where each key has a state of its own, [`Shard::with_row_of`] says whose.
+    /// Adds a row to the state. In object scope, use [`Shard::with_row_of`] to choose the object.
     ///
     /// # Panics
-    /// If no workload could keep it.
+    /// Panics if the row exceeds the default limits.
     #[must_use]
     pub fn with_row(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Shard {
         self.with_row_of("", key, value)
     }
 
-    /// The same with a row that a call for `object` has left.
+    /// Adds a row as if a call to `object` had written it.
     ///
     /// # Panics
-    /// If no workload could keep it.
+    /// Panics if the row exceeds the default limits.
     #[must_use]
     pub fn with_row_of(self, object: &str, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Shard {
-        // It may be from before the bounds were set.
+        // Use the default limits, since the row may predate the current ones.
         self.bound_writes(Some(Bounds::default()));
         self.desk.tell("begin", &[object, ""]);
         self.desk.set(key.as_ref(), value.as_ref()).expect("failed to write the test row");
@@ -150,22 +152,23 @@ impl Shard {
     /// Calls the handler.
     ///
     /// # Errors
-    /// Its own failure; nothing that the call wrote remains.
+    /// Returns the handler's failure. The call's writes are rolled back.
     ///
     /// # Panics
-    /// Where the handler does (a guest would trap), and if the reply is over a bound, where a node answers `guest-limit`.
-    /// Nothing that the call wrote remains then, too. Also where it asks a workload that has no [answers](Shard::with_answers).
+    /// Panics if the handler panics (a guest would trap), or if the reply exceeds a limit (a node would
+    /// return `guest-limit`). The call's writes are rolled back in both cases. Also panics if the handler
+    /// queries a workload that has no [mock](Shard::with_answers).
     pub fn call(&mut self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Reply, Failure> {
         self.call_with(key, method, &[], body)
     }
 
-    /// Calls the handler with headers, whose names are in lower case.
+    /// Calls the handler with headers, whose names must be lowercase.
     ///
     /// # Errors
-    /// As [`Shard::call`].
+    /// Same as [`Shard::call`].
     ///
     /// # Panics
-    /// As [`Shard::call`].
+    /// Same as [`Shard::call`].
     pub fn call_with(
         &mut self,
         key: &str,
@@ -177,24 +180,24 @@ impl Shard {
         self.run(request(key, method, headers, body.as_ref()))
     }
 
-    /// Asks the handler a question, as a client's `GET` does.
+    /// Queries the handler, like a client's `GET`.
     ///
     /// # Errors
-    /// Its own failure.
+    /// Returns the handler's failure.
     ///
     /// # Panics
-    /// As [`Shard::call`], and if the handler writes, sets a timer or sends a message.
+    /// Same as [`Shard::call`]. Also panics if the handler writes, sets a timer or sends a message.
     pub fn ask(&mut self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Reply, Failure> {
         self.ask_with(key, method, &[], body)
     }
 
-    /// Asks the handler a question with headers, whose names are in lower case.
+    /// Queries the handler with headers, whose names must be lowercase.
     ///
     /// # Errors
-    /// As [`Shard::ask`].
+    /// Same as [`Shard::ask`].
     ///
     /// # Panics
-    /// As [`Shard::ask`].
+    /// Same as [`Shard::ask`].
     pub fn ask_with(
         &mut self,
         key: &str,
@@ -206,7 +209,7 @@ impl Shard {
         self.run(request(key, method, headers, body.as_ref()))
     }
 
-    /// Has the handler carry out a call that has begun.
+    /// Runs the handler for a call that the test host has started.
     fn run(&mut self, request: Request) -> Result<Reply, Failure> {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             self.desk.handle(request).inspect(|reply| self.bounds.unwrap_or_default().check(reply))
@@ -215,7 +218,7 @@ impl Shard {
         ended.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
-    /// The same for that of a timer or a message, if one has begun.
+    /// Runs the handler for a timer or message, if the test host has started one.
     fn run_stored(&mut self, call: Said) -> Option<Result<Reply, Failure>> {
         let [key, method, body, sender] = call.try_into().ok()?;
         let headers = vec![(HEADER.to_owned(), text(&sender))];
@@ -229,27 +232,28 @@ impl Shard {
         self.desk.tell("bounds", &texts.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
-    /// Lets time pass, and calls the handler for each timer that becomes due meanwhile, in their order. Says how these calls
-    /// have ended. One that was refused is set aside, as on a node, unless it runs again and again.
+    /// Advances the clock, and calls the handler for each timer that becomes due, in order. Returns the
+    /// results of those calls. As on a node, a timer whose call returns a failure is dead-lettered, unless it
+    /// repeats.
     ///
     /// # Panics
-    /// As [`Shard::call`].
+    /// Same as [`Shard::call`].
     pub fn advance(&mut self, by: Duration) -> Vec<Result<Reply, Failure>> {
         let until = self.now().saturating_add(u64::try_from(by.as_millis()).unwrap_or(u64::MAX));
         std::iter::from_fn(|| self.run_stored(self.desk.tell("next-timer", &[&until.to_string()]))).collect()
     }
 
-    /// Calls the handler for each message that was sent to a key of this workload, in their order, and for those that these calls
-    /// send in turn. Says how they have ended. One that was refused does not come again.
+    /// Delivers each pending message for this workload in order, including the messages that those calls
+    /// send. Returns the results of the calls. A message whose call returns a failure is not retried.
     ///
     /// # Panics
-    /// As [`Shard::call`].
+    /// Same as [`Shard::call`].
     pub fn deliver(&mut self) -> Vec<Result<Reply, Failure>> {
         std::iter::from_fn(|| self.run_stored(self.desk.tell("next-message", &[]))).collect()
     }
 
-    /// The messages that were sent and that [`Shard::deliver`] has not carried out, in their order: those for other workloads
-    /// stay here.
+    /// Returns the messages that [`Shard::deliver`] has not delivered, in order. Messages for other workloads
+    /// are never delivered, and stay in this list.
     pub fn messages(&self) -> Vec<Message> {
         let message = |row: &[Option<Vec<u8>>]| Message {
             from: Sender { workload: self.desk.place().workload, key: text(&row[4]) },
@@ -261,17 +265,18 @@ impl Shard {
         self.desk.tell("messages", &[]).chunks(5).map(message).collect()
     }
 
-    /// What followers were told since this was last read, in order. Of a call that has failed they have only the hints.
+    /// Returns the notifications sent to subscribers since this method was last called, in order. A failed
+    /// call contributes only its ephemeral events.
     pub fn told(&mut self) -> Vec<Told> {
         self.desk.tell("told", &[]).chunks(4).map(Told::of).collect()
     }
 
-    /// What the test's clock shows, in milliseconds since 1970: it stands still but for [`Shard::advance`].
+    /// Returns the test clock, in milliseconds since the Unix epoch. Only [`Shard::advance`] moves it.
     pub fn now(&self) -> u64 {
         text(&self.desk.tell("now", &[])[0]).parse().unwrap_or_default()
     }
 
-    /// The timers that a key has, by name.
+    /// Returns the timers of `key`, ordered by name.
     pub fn timers(&self, key: &str) -> Vec<Timer> {
         let mut found: Vec<Timer> = Vec::new();
         loop {
@@ -283,19 +288,19 @@ impl Shard {
         }
     }
 
-    /// What the state keeps for a key, as the last call has seen it.
+    /// Returns the value of a row in the state that the last call used.
     pub fn value(&self, key: impl AsRef<[u8]>) -> Option<Vec<u8>> {
         self.desk.get(key.as_ref())
     }
 
-    /// All of that state, in the order of the keys.
+    /// Returns all rows of the state that the last call used, in key order.
     pub fn rows(&self) -> impl Iterator<Item = Row> + use<> {
         // No row has a bucket.
         let mut said = self.desk.tell("values", &[]).into_iter().flatten();
         std::iter::from_fn(move || said.next().zip(said.next()))
     }
 
-    /// What the handler has logged so far, those of failed calls included.
+    /// Returns all lines logged so far, including those of failed calls.
     pub fn lines(&self) -> Vec<Line> {
         self.desk.lines.borrow().clone()
     }
@@ -326,7 +331,7 @@ mod tests {
     use super::*;
     use crate::{Call, State};
 
-    /// Writes, and then does as the method says.
+    /// Writes the body, then acts according to the method.
     fn write_then(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         state.set(call.key(), call.body())?;
         assert_eq!(state.get(call.key()).as_deref(), Some(call.body()), "a call reads its own writes");
@@ -342,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_call_leaves_nothing_but_its_log() {
+    fn failed_call_keeps_only_its_log() {
         let mut shard = Shard::new(write_then).with_row("k", "before");
         assert_eq!(shard.call("k", "fail", "after"), Err(Failure::failed("as asked")));
         assert_eq!(shard.value("k").as_deref(), Some(&b"before"[..]));
@@ -351,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_panics_leaves_nothing_and_the_next_one_runs() {
+    fn panic_rolls_back_and_shard_recovers() {
         let mut shard = Shard::new(write_then);
         assert!(catch_unwind(AssertUnwindSafe(|| shard.call("k", "panic", "v"))).is_err());
         assert_eq!(shard.rows().count(), 0);
@@ -359,13 +364,13 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_over_a_bound_is_not_given_and_nothing_is_kept() {
+    fn oversized_reply_rolls_back() {
         let mut shard = Shard::new(write_then).with_bounds(Bounds { reply_headers: 1, ..Bounds::default() });
         assert!(catch_unwind(AssertUnwindSafe(|| shard.call("k", "headers", "v"))).is_err());
         assert_eq!(shard.value("k"), None);
     }
 
-    /// Passes its body on to the next letter, and the last one on to another workload.
+    /// Forwards the body from `a` to `b` to `c`, and from `c` to another workload.
     fn pass_on(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         let from = call.sender().map_or_else(String::new, |sender| sender.key);
         state.set(call.key(), from)?;
@@ -381,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_carried_out_in_order_and_those_for_others_are_kept() {
+    fn delivers_own_messages_and_retains_others() {
         let mut shard = Shard::new(pass_on);
         assert!(shard.call("a", "fail", "1").is_err() && shard.messages().is_empty());
         shard.call("a", "", "1").unwrap();
@@ -402,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_deleted_is_gone_and_rows_are_in_order() {
+    fn rows_are_ordered_and_exclude_deleted() {
         let mut shard = Shard::new(write_then).with_row("c", "3").with_row("a", "1");
         shard.call("c", "delete", "").unwrap();
         shard.call("b", "", "2").unwrap();
@@ -411,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_goes_on_over_pages_that_are_bounded_in_bytes() {
+    fn scan_continues_across_byte_limited_pages() {
         let mut shard = Shard::new(write_then);
         for number in 0..60 {
             shard = shard.with_row(format!("row {number:02}"), [0; 48 << 10]);
@@ -420,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_no_text() {
+    fn text_rejects_invalid_utf8() {
         let mut shard = Shard::new(write_then);
         assert_eq!(shard.call("k", "text", "grün").unwrap().body, "grün".as_bytes());
         assert_eq!(shard.call("k", "text", [255]), Err(Failure::failed("a value is not UTF-8")));

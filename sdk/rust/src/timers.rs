@@ -1,4 +1,4 @@
-//! Calls that a workload makes to itself, later.
+//! Timers: calls that an object schedules for itself.
 
 use std::rc::Rc;
 
@@ -6,14 +6,14 @@ use crate::host::Host;
 use crate::state_error::StateError;
 use crate::timer::{Dates, Due, Timer};
 
-/// Timers that one page is asked for: as many as a host gives.
+/// Timers requested per page. This is the host's maximum.
 const PAGE_TIMERS: u32 = 1_000;
 
-/// The timers of the call's key. Each has a name there.
+/// The timers of the call's key. Each has a name that is unique for that key.
 ///
-/// When a timer is due, the handler is called with its method and body, for the same key: once in effect, whatever fails
-/// meanwhile. Such a call has the header `shardloom-from`. Like what is written to the state, timers are set and cancelled only
-/// if the call answers with a reply.
+/// When a timer is due, the handler is called for the same key with the timer's method and body. The call
+/// takes effect exactly once, despite failures, and has the header `shardloom-from`. Like writes to the
+/// state, timers are set and cancelled only if the call returns a reply.
 ///
 /// ```
 /// use std::time::Duration;
@@ -49,10 +49,11 @@ impl<'a> Timers<'a> {
         Timers { host }
     }
 
-    /// Sets a timer, in place of the one that the key may have under this name.
+    /// Sets a timer, replacing any existing timer with this name.
     ///
     /// # Errors
-    /// The name, the date or the key cannot be, or something is over a bound or the quota; the timers are as before then.
+    /// Fails if the name, due time or key is invalid, or if a limit or the quota is exceeded. The timers are
+    /// unchanged on error.
     pub fn set(
         &mut self,
         name: &str,
@@ -63,10 +64,11 @@ impl<'a> Timers<'a> {
         self.host.set_timer(name, due, method, body.as_ref())
     }
 
-    /// Sets a timer that goes by the calendar, in place of the one that the key may have under this name.
+    /// Sets a calendar timer, replacing any existing timer with this name.
     ///
     /// # Errors
-    /// As [`Timers::set`]; dates that cannot be read and an unknown zone are [`StateError::Invalid`].
+    /// Same as [`Timers::set`]. Returns [`StateError::Invalid`] for a malformed schedule or an unknown time
+    /// zone.
     pub fn repeat(
         &mut self,
         name: &str,
@@ -80,15 +82,15 @@ impl<'a> Timers<'a> {
         self.host.repeat_timer(name, dates, method, body.as_ref())
     }
 
-    /// Removes a timer; false where there is none of this name.
+    /// Cancels a timer. Returns false if there is no timer with this name.
     ///
     /// # Errors
-    /// Over a bound; the timers are as before then.
+    /// Fails if a limit is exceeded. The timers are unchanged on error.
     pub fn cancel(&mut self, name: &str) -> Result<bool, StateError> {
         self.host.cancel_timer(name)
     }
 
-    /// The key's timers, by name.
+    /// Returns the key's timers, ordered by name.
     pub fn all(&self) -> Vec<Timer> {
         let mut all: Vec<Timer> = Vec::new();
         loop {
@@ -117,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn a_nightly_timer_keeps_its_hour_through_daylight_saving() {
+    fn nightly_timer_follows_daylight_saving() {
         let mut shard = Shard::new(nightly);
         let refused = shard.call("k", "start", "Europe/Nowhere").expect_err("there is no such zone");
         assert!(refused.text().contains("Europe/Nowhere"), "{refused}");
         shard.call("k", "start", "Europe/Berlin").expect("it is set");
-        // 2030-03-30 02:00 UTC. The night after it is an hour short.
+        // 2030-03-30 02:00 UTC. The following night is one hour shorter.
         let first = 1_901_066_400_000;
         assert_eq!(shard.timers("k")[0].due_at, Some(first));
         assert_eq!(

@@ -1,3 +1,3 @@
-//! Tests of whole clusters of real node processes, seen from outside: `tests/it`, one file per area.
+//! Black-box tests of clusters of real node processes. They are in `tests/it`, one file per area.
 //!
-//! They must know nothing that a user could not know: the command line, HTTP, signals and files by name.
+//! They may use only what a user can: the command line, HTTP, signals and named files.

@@ -14,10 +14,8 @@ use crate::tarball::{pack, unpack};
 pub const COMPONENTS: &str = "components.tar.gz";
 const LANGUAGES: [&str; 5] = ["c", "go", "javascript", "python", "rust"];
 
-/// Saves the handlers that `cargo xtask conformance` built in the release's checkout.
-///
-/// # Errors
-/// One of them has not been built.
+/// Saves the handlers that `cargo xtask conformance` built in the release's checkout. Fails if one has not
+/// been built.
 pub fn record_components(into: &Path) -> Result<()> {
     fs::create_dir_all(into)?;
     let staging = tempfile::tempdir()?;
@@ -29,9 +27,6 @@ pub fn record_components(into: &Path) -> Result<()> {
 }
 
 /// Deploys each component of an archive, and calls every host interface that it imports.
-///
-/// # Errors
-/// A component is rejected, or a call behaves differently.
 pub fn verify_components(cluster: &Cluster, archive: &Path) -> Result<()> {
     let directory = tempfile::tempdir()?;
     unpack(archive, directory.path())?;
@@ -48,7 +43,7 @@ pub fn verify_components(cluster: &Cluster, archive: &Path) -> Result<()> {
 fn exercise(cluster: &Cluster, workload: &str) -> Result<()> {
     let node = cluster.node(0).addresses.http;
     let call = |key: &str, method: &str, body: &str| -> Result<String> {
-        Ok(cluster.call(0, workload, key, method, body.as_bytes())?.good()?.text())
+        Ok(cluster.call(0, workload, key, method, body.as_bytes())?.ensure_ok()?.text())
     };
     let stored = |key: &str, value: &str| expect(node, workload, key, "get", "", value);
 

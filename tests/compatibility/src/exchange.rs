@@ -1,12 +1,13 @@
-//! Requests with the replies of a build, and what a later build's replies lack of them.
+//! Recorded requests and replies, and their comparison with the replies of a later build.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shardloom_harness::Http;
+use shardloom_harness::HttpClient;
 
-/// What is asked, in this order. What a reply says of a moment, such as a leader, may differ; its fields may not.
-const ASKED: [(&str, &str, &str); 34] = [
+/// The requests, in order. Transient values in a reply, such as the leader, may differ, but its fields must
+/// remain.
+const REQUESTS: [(&str, &str, &str); 34] = [
     ("GET", "/v1/status", ""),
     ("GET", "/v1/nodes", ""),
     ("GET", "/v1/shards", ""),
@@ -21,7 +22,7 @@ const ASKED: [(&str, &str, &str); 34] = [
     ("GET", "/v1/audit?tail=5", ""),
     ("GET", "/v1/admin/weigher", ""),
     ("GET", "/v1/endpoints", ""),
-    ("GET", DESCRIPTION, ""),
+    ("GET", OPENAPI_PATH, ""),
     ("POST", "/v1/call/counter/key-1?method=get", ""),
     ("POST", "/v1/call/counter/key-1?method=add", "x"),
     ("POST", "/v1/call/kv/key-1?method=get", ""),
@@ -43,11 +44,11 @@ const ASKED: [(&str, &str, &str); 34] = [
     ("GET", "/page/none", ""),
 ];
 
-/// The description of the API: its fields describe values, and have none of their own.
-const DESCRIPTION: &str = "/v1/openapi.json";
+/// The OpenAPI description. Its fields are schemas, so they are not compared by value.
+const OPENAPI_PATH: &str = "/v1/openapi.json";
 
-/// Fields whose values are the same whenever somebody asks.
-const LASTING: [&str; 13] = [
+/// Fields whose values must not change.
+const STABLE_FIELDS: [&str; 13] = [
     "cluster_id",
     "name",
     "version",
@@ -63,29 +64,24 @@ const LASTING: [&str; 13] = [
     "unit",
 ];
 
-/// A request, and how a build has answered it.
+/// A request and a build's reply to it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Exchange {
-    /// The method.
     pub method: String,
     /// Path and query.
     pub path: String,
-    /// The body; empty where there is none.
+    /// The request body, or an empty string.
     pub body: String,
-    /// The status of the reply.
     pub status: u16,
-    /// Its body: as JSON where it is JSON, else as text.
+    /// The reply body, as JSON if it parses and otherwise as a string.
     pub reply: Value,
 }
 
-/// Asks a node everything.
-///
-/// # Errors
-/// If it does not answer.
-pub fn exchanges(url: &str, token: &str) -> Result<Vec<Exchange>> {
-    let http = Http::new();
-    let ask = |(method, path, body): (&'static str, &str, &str)| {
-        let reply = http.ask(method, format!("{url}{path}")).token(token).body(body.as_bytes()).send()?;
+/// Sends all requests to a node, and returns them with their replies.
+pub fn collect_exchanges(url: &str, token: &str) -> Result<Vec<Exchange>> {
+    let http = HttpClient::new();
+    let send = |(method, path, body): (&'static str, &str, &str)| {
+        let reply = http.request(method, format!("{url}{path}")).token(token).body(body.as_bytes()).send()?;
         Ok(Exchange {
             method: method.to_owned(),
             path: path.to_owned(),
@@ -94,59 +90,67 @@ pub fn exchanges(url: &str, token: &str) -> Result<Vec<Exchange>> {
             reply: reply.json().unwrap_or_else(|_| Value::String(reply.text())),
         })
     };
-    ASKED.into_iter().map(ask).collect()
+    REQUESTS.into_iter().map(send).collect()
 }
 
-/// What a reply lacks of an earlier build's, or says otherwise.
-pub fn missing(before: &Exchange, now: &Exchange) -> Vec<String> {
-    let mut missing = Vec::new();
+/// Lists the parts of an earlier build's reply that are missing or different in the current one.
+pub fn find_regressions(before: &Exchange, now: &Exchange) -> Vec<String> {
+    let mut regressions = Vec::new();
     if before.status != now.status {
-        missing.push(format!("status {} in place of {}: {}", now.status, before.status, now.reply));
+        regressions.push(format!("status {} in place of {}: {}", now.status, before.status, now.reply));
     }
-    let lasting = if before.path == DESCRIPTION { &[][..] } else { &LASTING };
-    compare("", &before.reply, &now.reply, Some(lasting), &mut missing);
-    missing.into_iter().map(|what| format!("{} {}: {what}", before.method, before.path)).collect()
+    let stable_fields = if before.path == OPENAPI_PATH { &[][..] } else { &STABLE_FIELDS };
+    compare("", &before.reply, &now.reply, Some(stable_fields), &mut regressions);
+    regressions.into_iter().map(|what| format!("{} {}: {what}", before.method, before.path)).collect()
 }
 
-/// `lasting` names the fields that keep their value; it is none where two different things are compared by their form.
-fn compare(at: &str, before: &Value, now: &Value, lasting: Option<&[&str]>, missing: &mut Vec<String>) {
+/// `stable_fields` names the fields that must keep their value. It is `None` when two different entries are
+/// compared by shape only.
+fn compare(
+    path: &str,
+    before: &Value,
+    now: &Value,
+    stable_fields: Option<&[&str]>,
+    regressions: &mut Vec<String>,
+) {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
             for (name, value) in before {
-                let at = format!("{at}.{name}");
-                let lasts = lasting.is_some_and(|lasting| lasting.contains(&name.as_str()));
+                let path = format!("{path}.{name}");
+                let is_stable =
+                    stable_fields.is_some_and(|stable_fields| stable_fields.contains(&name.as_str()));
                 match now.get(name) {
-                    None => missing.push(format!("{at} is missing")),
-                    Some(other) if lasts && other != value && !other.is_null() => {
-                        missing.push(format!("{at} is {other}, and was {value}"));
+                    None => regressions.push(format!("{path} is missing")),
+                    Some(other) if is_stable && other != value && !other.is_null() => {
+                        regressions.push(format!("{path} is {other}, and was {value}"));
                     }
-                    Some(other) => compare(&at, value, other, lasting, missing),
+                    Some(other) => compare(&path, value, other, stable_fields, regressions),
                 }
             }
         }
         (Value::Array(before), Value::Array(now)) => {
-            if lasting.is_some() && now.len() < before.len() {
-                missing.push(format!("{at} has {} elements, and had {}", now.len(), before.len()));
+            if stable_fields.is_some() && now.len() < before.len() {
+                regressions.push(format!("{path} has {} elements, and had {}", now.len(), before.len()));
             }
-            for (place, before) in before.iter().enumerate() {
-                // What has a name, or an index in a log, may stand elsewhere.
+            for (position, before) in before.iter().enumerate() {
+                // An element with a name or a log index may have moved.
                 let same = |field| {
                     let known = before.get(field).filter(|value| !value.is_null())?;
                     now.iter().find(|now| now.get(field) == Some(known))
                 };
                 let found = same("name").or_else(|| same("index"));
-                // Newer entries of a log take the place of older ones, with the same fields.
+                // Newer log entries replace older ones, and have the same fields.
                 let replaced = found.is_none() && before.get("index").is_some();
-                if let Some(now) = found.or(now.get(place)) {
-                    let lasting = lasting.filter(|_| !replaced);
-                    compare(&format!("{at}[{place}]"), before, now, lasting, missing);
+                if let Some(now) = found.or(now.get(position)) {
+                    let stable_fields = stable_fields.filter(|_| !replaced);
+                    compare(&format!("{path}[{position}]"), before, now, stable_fields, regressions);
                 }
             }
         }
-        // It may have been unknown, or be so at this moment.
+        // The value may have been unknown then, or may be unknown now.
         (Value::Null, _) | (_, Value::Null) => {}
         (before, now) if std::mem::discriminant(before) != std::mem::discriminant(now) => {
-            missing.push(format!("{at} is {now}, and was {before}"));
+            regressions.push(format!("{path} is {now}, and was {before}"));
         }
         _ => {}
     }
@@ -164,9 +168,9 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_is_renamed_is_missed_and_one_that_is_added_is_not() {
+    fn detects_renamed_fields_and_allows_added() {
         let before = exchange(json!([{ "name": "a", "shards": 3, "leader": null }]));
-        let with = |reply| missing(&before, &exchange(reply));
+        let with = |reply| find_regressions(&before, &exchange(reply));
         assert!(with(json!([{ "name": "a", "shards": 9, "leader": "b", "zone": "z" }, 7])).is_empty());
         assert_eq!(
             with(json!([{ "name": "a", "owned": 3, "leader": "b" }])),
@@ -177,9 +181,9 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_a_log_are_compared_by_their_index() {
+    fn compares_log_entries_by_index() {
         let before = exchange(json!([{ "index": 7, "version": null }, { "index": 8, "version": 1 }]));
-        let with = |reply| missing(&before, &exchange(reply));
+        let with = |reply| find_regressions(&before, &exchange(reply));
         assert!(with(json!([{ "index": 8, "version": 1 }, { "index": 9, "version": 4 }])).is_empty());
         assert_eq!(
             with(json!([{ "index": 8, "version": 2 }, { "index": 9, "version": 4 }])),
@@ -188,7 +192,7 @@ mod tests {
         assert_eq!(with(json!([{ "index": 9 }, { "index": 10 }])).len(), 2);
 
         let before = exchange(json!([{ "index": 7, "gained": ["a"] }]));
-        let with = |index| missing(&before, &exchange(json!([{ "index": index, "gained": [] }])));
+        let with = |index| find_regressions(&before, &exchange(json!([{ "index": index, "gained": [] }])));
         assert_eq!((with(7).len(), with(9).len()), (1, 0), "another entry has lists of its own");
     }
 }

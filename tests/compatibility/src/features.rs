@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::{Cluster, READY_MAX};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
-use shardloom_harness::live::feed::{Block, Feed};
-use shardloom_harness::{Http, Options, live, until};
+use shardloom_harness::live::feed::{EventBlock, Feed};
+use shardloom_harness::{ClusterOptions, HttpClient, live, until};
 
 use crate::record::{NODES, pack_backup, pack_nodes};
 
@@ -28,12 +28,9 @@ const LONG_TTL_MS: u64 = 3_000_000_000_000;
 const ZONES: [&str; 2] = ["UTC", "Europe/Berlin"];
 
 /// Builds the cluster with the binary under test, and saves its nodes and a backup in `into`.
-///
-/// # Errors
-/// The binary lacks one of the features, or the directory cannot be written.
 pub fn record_features(into: &Path) -> Result<()> {
     fs::create_dir_all(into)?;
-    let mut cluster = Cluster::start_with(Options { shards: 16, ..Options::of(NODES)? })?;
+    let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     let object_scope = ["--state-scope", "object"];
     cluster.wait("format level 9", READY_MAX, |cluster| {
         cluster.deploy("conformance-rust", "calendar", &["--state-scope", "object", "--host-only", "trap"])
@@ -71,9 +68,6 @@ pub fn record_features(into: &Path) -> Result<()> {
 }
 
 /// Checks the values and timers of the recorded cluster, or of a cluster restored from its backup.
-///
-/// # Errors
-/// A value differs, or a timer does not run.
 pub fn verify_features(node: SocketAddr, cli: &CommandLine) -> Result<()> {
     for bytes in VALUE_BYTES {
         expect(node, "large", &bytes.to_string(), "get", "", &value(bytes))?;
@@ -99,10 +93,8 @@ pub fn verify_features(node: SocketAddr, cli: &CommandLine) -> Result<()> {
     expect(node, live::WORKLOAD, ROOM, "get", "", &MISSED_EVENTS.to_string())
 }
 
-/// Checks that the recorded subscriber receives the events that it missed. Backups contain no events.
-///
-/// # Errors
-/// The feed starts with the state again, or skips an event.
+/// Checks that the recorded subscriber receives all the events that it missed, instead of the state. Backups
+/// contain no events.
 pub fn verify_feed_resumes(node: SocketAddr, recording: &Path) -> Result<()> {
     let cursor = fs::read_to_string(recording.join(CURSOR_FILE))?;
     // A feed that opens while its shard moves may be told to reconnect.
@@ -116,7 +108,7 @@ pub fn verify_feed_resumes(node: SocketAddr, recording: &Path) -> Result<()> {
     })
 }
 
-fn next_event(feed: &mut Feed) -> Result<Block> {
+fn next_event(feed: &mut Feed) -> Result<EventBlock> {
     let deadline = std::time::Instant::now() + READY_MAX;
     loop {
         if let Some(block) = feed.read()?.filter(|block| !block.event.is_empty()) {
@@ -139,7 +131,7 @@ fn value(bytes: usize) -> String {
 
 fn call(node: SocketAddr, workload: &str, key: &str, method: &str, body: &str) -> Result<String> {
     let url = format!("http://{node}{}", call_path(workload, key, method));
-    Ok(Http::new().ask("POST", url).body(body).send()?.good()?.text())
+    Ok(HttpClient::new().request("POST", url).body(body).send()?.ensure_ok()?.text())
 }
 
 /// Repeats a read until it returns `expected`.

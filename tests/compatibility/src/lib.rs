@@ -1,10 +1,10 @@
-//! Keeps what released builds have written and answered, so that every later build can be held against it.
+//! Records the data and replies of released builds, so that later builds can be checked against them.
 //!
-//! `recorded/COMMIT/` has what one build has left:
+//! `recorded/COMMIT/` contains the recording of one build:
 //!
 //! | file | holds |
 //! |---|---|
-//! | `nodes.tar.gz` | the data directories of a cluster of three nodes that have ended well |
+//! | `nodes.tar.gz` | the data directories of a three-node cluster after a clean shutdown |
 //! | `backup.tar.gz` | a backup of it |
 //! | `exchanges.json` | requests, each with the reply of that build |
 //! | `under-way/` | nodes and backup of another cluster, whose messages and timers have not run yet |
@@ -16,9 +16,9 @@
 mod components;
 mod exchange;
 mod features;
+mod pending_work;
 mod record;
 mod tarball;
-mod under_way;
 
 use std::path::PathBuf;
 
@@ -26,21 +26,18 @@ use anyhow::Result;
 use shardloom_harness::artefacts;
 
 pub use components::{COMPONENTS, record_components, verify_components};
-pub use exchange::{Exchange, exchanges, missing};
+pub use exchange::{Exchange, collect_exchanges, find_regressions};
 pub use features::{FEATURES, record_features, verify_features, verify_feed_resumes};
+pub use pending_work::{PENDING_WORK, record_pending_work, verify_pending_work};
 pub use record::{KEYS, WORKLOAD, record};
 pub use tarball::unpack;
-pub use under_way::{UNDER_WAY, carry_out, record_under_way};
 
-/// Where recordings are, each in a directory of its own.
+/// Returns the directory that has one subdirectory per recording.
 pub fn recordings() -> PathBuf {
     artefacts::workspace().join("tests/compatibility/recorded")
 }
 
-/// The directories of all recordings.
-///
-/// # Errors
-/// If they cannot be listed.
+/// Returns the directories of all recordings, sorted by name.
 pub fn builds() -> Result<Vec<PathBuf>> {
     let mut builds: Vec<PathBuf> =
         std::fs::read_dir(recordings())?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;

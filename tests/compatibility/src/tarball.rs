@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// Packs these parts of a directory. Compiled code is left out: each build makes its own.
+/// Archives `parts` of a directory. Compiled code is left out, because each build compiles its own.
 pub(crate) fn pack(directory: &Path, parts: &[String], into: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sparse", "--sort=name", "--exclude=*.native", "--exclude=lock"]);
@@ -13,10 +13,7 @@ pub(crate) fn pack(directory: &Path, parts: &[String], into: &Path) -> Result<()
     run(tar)
 }
 
-/// Unpacks an archive into a directory.
-///
-/// # Errors
-/// If `tar` fails.
+/// Extracts an archive into a directory.
 pub fn unpack(archive: &Path, into: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--extract", "--gzip", "--directory"]).arg(into).arg("--file").arg(archive);

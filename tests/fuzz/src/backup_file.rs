@@ -18,7 +18,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     let Some((header, rows)) = decoded else { return false };
     for row in &rows {
         if let Ok((workload, key)) = row.split_key() {
-            assert_eq!(StateRow::of(workload, &key, row.value.clone()), *row);
+            assert_eq!(StateRow::new(workload, &key, row.value.clone()), *row);
         }
     }
     assert_eq!(encode(&header, &rows), file);
@@ -37,17 +37,17 @@ fn decode(file: &[u8], read_bytes: usize) -> Option<(ShardFileHeader, Vec<StateR
             }
         }
     }
-    header.filter(|_| decoder.is_whole()).map(|header| (header, rows))
+    header.filter(|_| decoder.is_complete()).map(|header| (header, rows))
 }
 
 fn encode(header: &ShardFileHeader, rows: &[StateRow]) -> Vec<u8> {
     let mut encoder = ShardFileEncoder::default();
-    [encoder.header(header), encoder.rows(rows).expect("the rows fit"), encoder.end()].concat()
+    [encoder.header(header), encoder.rows(rows).expect("the rows fit"), encoder.finish()].concat()
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let header = ShardFileHeader { shard: ShardId(3), tail: Tail { stamp: Epoch(7), position: Position(9) } };
-    let rows = [StateRow::of("shop", b"a", "value".into()), StateRow::of("shop", b"b", Bytes::new())];
+    let rows = [StateRow::new("shop", b"a", "value".into()), StateRow::new("shop", b"b", Bytes::new())];
     let mut file = encode(&header, &rows);
     file.truncate(file.len() - size_of::<u32>());
     vec![file]

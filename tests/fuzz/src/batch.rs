@@ -10,7 +10,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     };
     assert_eq!(batch.encode(growth).as_deref(), Ok(input));
     assert_eq!(batch.encoded_bytes(), input.len());
-    assert!(freed == 0 || batch.frees(growth));
+    assert!(freed == 0 || batch.frees_space(growth));
     true
 }
 

@@ -17,7 +17,6 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// All targets.
 pub const TARGETS: [Target; 4] = [
     Target { name: "log-segment", run: log_segment::run, seeds: log_segment::seeds },
     Target { name: "peer-frame", run: peer_frame::run, seeds: peer_frame::seeds },

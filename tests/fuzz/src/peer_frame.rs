@@ -1,7 +1,7 @@
 //! The frames on a peer stream, and the messages and shard maps in them. The frames do not depend on how the
 //! stream is split into packets, and an accepted message survives another encoding.
 
-use shardloom_protocol::envelope::{self, Kind};
+use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::map_codec::{decode_changes, decode_map};
 use shardloom_sharding::protocol::messages::PeerMessage;
@@ -26,9 +26,9 @@ fn is_message(body: &[u8]) -> bool {
         assert!(PeerReply::decode(&encoded).is_ok(), "{reply:?}");
         return true;
     }
-    if let Ok(message) = envelope::decode::<PeerMessage>(Kind::Shard, body) {
-        let encoded = envelope::encode(Kind::Shard, &message).expect("a decoded message encodes");
-        assert_eq!(envelope::decode(Kind::Shard, &encoded), Ok(message));
+    if let Ok(message) = envelope::decode::<PeerMessage>(MessageKind::Shard, body) {
+        let encoded = envelope::encode(MessageKind::Shard, &message).expect("a decoded message encodes");
+        assert_eq!(envelope::decode(MessageKind::Shard, &encoded), Ok(message));
         return true;
     }
     // Maps end in a checksum, which a fuzzer could not guess.
@@ -44,7 +44,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     ];
     // In postcard, a variant's number followed by zeros is its smallest value. This finds one for most
     // variants, including those that are added later.
-    for kind in [Kind::Server, Kind::ServerReply, Kind::Shard] {
+    for kind in [MessageKind::Server, MessageKind::ServerReply, MessageKind::Shard] {
         let header = envelope::encode(kind, &()).expect("an empty body encodes");
         for variant in 0..0x80 {
             let mut candidates = (0..128).map(|zeros| [&header[..], &[variant], &vec![0; zeros]].concat());

@@ -1,8 +1,8 @@
-//! Money that is moved between accounts while something happens to the nodes: none may be made, none lost, and every transfer that was
-//! acknowledged counts once.
+//! A load of bank transfers to run during faults. No money may be created or lost, and every acknowledged
+//! transfer must take effect exactly once.
 //!
-//! A transfer carries an idempotency key, and is made again through the next node until it has an answer. So in the end the books of the clients
-//! say what each account must hold.
+//! Each transfer has an idempotency key and is retried through the next node until it gets a reply. The
+//! clients' ledgers therefore determine the final balance of every account.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,232 +12,238 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::json;
 
-use crate::http::{Http, Reply};
+use crate::http::{HttpClient, Reply};
 use crate::random::Random;
-use crate::shared::attempt::{Attempt, End};
+use crate::shared::attempt::{Attempt, AttemptOutcome};
 
-/// The guest, and the name it is deployed under.
+/// The name of the guest and of its workload.
 pub const WORKLOAD: &str = "bank";
-/// Tenants: so many that a shard does not forget the replies of transfers that may still be made again.
+/// Enough tenants that no shard evicts the stored reply of a transfer that may still be retried.
 const TENANTS: usize = 48;
-/// Accounts of each.
+/// Accounts per tenant.
 const ACCOUNTS: usize = 20;
-/// What each account begins with: so much that no transfer is ever refused.
-const OPENING: u64 = 1_000_000_000;
-/// The most that one transfer moves.
+/// Large enough that no transfer is ever rejected.
+const OPENING_BALANCE: u64 = 1_000_000_000;
 const AMOUNT_MAX: usize = 1_000;
-/// How long a node is given for a call, before the next one is asked.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a call is made again.
-const AGAIN_MAX: Duration = Duration::from_secs(120);
-/// How long a client rests when a call has failed.
-const REST: Duration = Duration::from_millis(20);
+/// The timeout of one attempt, after which the next node is tried.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a call is retried.
+const RETRY_MAX: Duration = Duration::from_secs(120);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// How the load is made.
+/// The configuration of the bank load.
 pub struct BankLoad {
-    /// The nodes that are called, in turn.
+    /// The nodes to call, round-robin.
     pub nodes: Vec<String>,
-    /// How many clients.
     pub clients: usize,
-    /// Decides who pays whom how much.
+    /// The seed that selects accounts and amounts.
     pub seed: u64,
-    /// Tells the tenants of this load from those of others.
+    /// A prefix that separates this load's tenants from those of other loads.
     pub name: String,
-    /// How many calls have been answered so far.
-    pub made: AtomicU64,
+    /// The number of calls answered so far.
+    pub completed: AtomicU64,
 }
 
-/// What the clients have done and seen.
+/// The acknowledged transfers and statistics of one or more clients.
 #[derive(Default)]
-pub struct Books {
-    /// By how much each account must have changed: by tenant and account.
+pub struct Ledger {
+    /// The expected change in balance, by tenant and account.
     changes: BTreeMap<(usize, usize), i64>,
     /// Acknowledged transfers.
     pub transfers: u64,
-    /// How often all accounts of a tenant were added up.
+    /// The number of times a tenant's total balance was checked.
     pub checks: u64,
-    /// Attempts that failed, and were made again.
-    pub again: u64,
-    /// Transfers that were answered from an earlier attempt.
+    /// Failed attempts that were retried.
+    pub retries: u64,
+    /// Transfers that got the stored reply of an earlier attempt.
     pub replayed: u64,
-    /// The longest that a call took, all attempts counted.
+    /// The longest duration of a call, including retries.
     pub slowest: Duration,
-    /// When calls were answered.
-    answered: Vec<Instant>,
+    /// The arrival times of replies.
+    reply_times: Vec<Instant>,
 }
 
-impl Books {
-    fn join(&mut self, other: Books) {
+impl Ledger {
+    fn merge(&mut self, other: Ledger) {
         for (account, change) in other.changes {
             *self.changes.entry(account).or_default() += change;
         }
         self.transfers += other.transfers;
         self.checks += other.checks;
-        self.again += other.again;
+        self.retries += other.retries;
         self.replayed += other.replayed;
         self.slowest = self.slowest.max(other.slowest);
-        self.answered.extend(other.answered);
+        self.reply_times.extend(other.reply_times);
     }
 
-    /// The longest time in which no call was answered.
-    pub fn gap(&self) -> Duration {
-        let mut answered = self.answered.clone();
+    /// Returns the longest interval without a reply.
+    pub fn longest_gap(&self) -> Duration {
+        let mut answered = self.reply_times.clone();
         answered.sort_unstable();
         answered.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    fn transferred(&mut self, tenant: usize, (from, to): (usize, usize), amount: u64) {
+    fn record_transfer(&mut self, tenant: usize, (from, to): (usize, usize), amount: u64) {
         self.transfers += 1;
         *self.changes.entry((tenant, from)).or_default() -= amount as i64;
         *self.changes.entry((tenant, to)).or_default() += amount as i64;
     }
 
-    /// Holds a tenant's accounts against what was acknowledged.
-    fn agree(&self, tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
+    /// Checks a tenant's balances against the acknowledged transfers.
+    fn check_balances(&self, tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
         for account in 0..ACCOUNTS {
             let change = self.changes.get(&(tenant, account)).copied().unwrap_or_default();
-            let (must, holds) = (OPENING.checked_add_signed(change), found.get(&name(account)).copied());
+            let (expected, actual) =
+                (OPENING_BALANCE.checked_add_signed(change), found.get(&account_name(account)).copied());
             ensure!(
-                must == holds,
-                "account {account} of tenant {tenant} holds {holds:?}; by what was acknowledged it must be {must:?}"
+                expected == actual,
+                "account {account} of tenant {tenant} holds {actual:?}; by what was acknowledged it must be {expected:?}"
             );
         }
         Ok(())
     }
 }
 
-/// Whether the accounts of a tenant are all there, and hold together what they began with.
-fn conserved(tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
-    let (sum, must): (u64, u64) = (found.values().sum(), OPENING * ACCOUNTS as u64);
+/// Checks that all of a tenant's accounts exist and that their total is unchanged.
+fn check_total(tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
+    let (sum, expected): (u64, u64) = (found.values().sum(), OPENING_BALANCE * ACCOUNTS as u64);
     ensure!(
-        found.len() == ACCOUNTS && sum == must,
-        "the {} accounts of tenant {tenant} hold {sum}, must hold {must}: {found:?}",
+        found.len() == ACCOUNTS && sum == expected,
+        "the {} accounts of tenant {tenant} hold {sum}, must hold {expected}: {found:?}",
         found.len()
     );
     Ok(())
 }
 
 impl BankLoad {
-    /// Opens the accounts, moves money while `act` runs, and holds every account against the books in the end.
+    /// Opens the accounts, makes transfers while `action` runs, and then checks every account against the
+    /// ledger.
     ///
-    /// # Errors
-    /// As `act`; money was made or lost; a call was not answered, however often it was made.
-    pub fn during<T>(&self, act: impl FnOnce() -> Result<T>) -> Result<(T, Books)> {
-        let mut teller = Teller::new(self, self.clients);
+    /// Fails if money was created or lost, or if a call got no reply despite retries.
+    pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, Ledger)> {
+        let mut client = BankClient::new(self, self.clients);
         (0..TENANTS)
-            .try_for_each(|tenant| (0..ACCOUNTS).try_for_each(|account| teller.open(tenant, account)))?;
+            .try_for_each(|tenant| (0..ACCOUNTS).try_for_each(|account| client.open(tenant, account)))?;
         let done = AtomicBool::new(false);
-        let (acted, mut books) = thread::scope(|scope| {
-            let tellers: Vec<_> = (0..self.clients)
+        let (result, mut ledger) = thread::scope(|scope| {
+            let clients: Vec<_> = (0..self.clients)
                 .map(|number| {
                     let done = &done;
                     scope.spawn(move || {
-                        let mut teller = Teller::new(self, number);
+                        let mut client = BankClient::new(self, number);
                         while !done.load(Ordering::Relaxed) {
-                            teller.act()?;
+                            client.step()?;
                         }
-                        Ok::<_, anyhow::Error>(teller.books)
+                        Ok::<_, anyhow::Error>(client.ledger)
                     })
                 })
                 .collect();
-            let acted = act();
+            let result = action();
             done.store(true, Ordering::Relaxed);
-            let mut books = Books::default();
-            for teller in tellers {
-                books.join(teller.join().map_err(|_| anyhow!("a client panicked"))??);
+            let mut ledger = Ledger::default();
+            for client in clients {
+                ledger.merge(client.join().map_err(|_| anyhow!("a client panicked"))??);
             }
-            Ok::<_, anyhow::Error>((acted?, books))
+            Ok::<_, anyhow::Error>((result?, ledger))
         })?;
         for tenant in 0..TENANTS {
-            let found = teller.balances(tenant)?;
-            books.agree(tenant, &found)?;
+            let found = client.balances(tenant)?;
+            ledger.check_balances(tenant, &found)?;
         }
-        books.join(teller.books);
-        Ok((acted, books))
+        ledger.merge(client.ledger);
+        Ok((result, ledger))
     }
 }
 
-fn name(account: usize) -> String {
+fn account_name(account: usize) -> String {
     format!("a{account}")
 }
 
-struct Teller<'a> {
+struct BankClient<'a> {
     load: &'a BankLoad,
     number: usize,
-    http: Http,
+    http: HttpClient,
     random: Random,
-    turn: usize,
-    books: Books,
+    sequence: usize,
+    ledger: Ledger,
 }
 
-impl<'a> Teller<'a> {
+impl<'a> BankClient<'a> {
     fn new(load: &'a BankLoad, number: usize) -> Self {
         let random = Random::new(load.seed, number as u64);
-        Self { load, number, http: Http::with_connections(1), random, turn: number, books: Books::default() }
+        Self {
+            load,
+            number,
+            http: HttpClient::with_connections(1),
+            random,
+            sequence: number,
+            ledger: Ledger::default(),
+        }
     }
 
-    fn act(&mut self) -> Result<()> {
+    fn step(&mut self) -> Result<()> {
         let tenant = self.random.below(TENANTS);
         if self.random.percent(50) { self.transfer(tenant) } else { self.balances(tenant).map(drop) }
     }
 
     fn open(&mut self, tenant: usize, account: usize) -> Result<()> {
-        let body = json!({ "account": name(account), "amount": OPENING }).to_string();
-        self.ask(tenant, "open", body.as_bytes()).map(drop)
+        let body = json!({ "account": account_name(account), "amount": OPENING_BALANCE }).to_string();
+        self.call(tenant, "open", body.as_bytes()).map(drop)
     }
 
     fn transfer(&mut self, tenant: usize) -> Result<()> {
         let from = self.random.below(ACCOUNTS);
         let to = (from + 1 + self.random.below(ACCOUNTS - 1)) % ACCOUNTS;
         let amount = 1 + self.random.below(AMOUNT_MAX);
-        let body = json!({ "from": name(from), "to": name(to), "amount": amount }).to_string();
-        let reply = self.ask(tenant, "transfer", body.as_bytes())?;
-        self.books.replayed += u64::from(!reply.header("idempotent-replayed").is_empty());
-        self.books.transferred(tenant, (from, to), amount as u64);
+        let body =
+            json!({ "from": account_name(from), "to": account_name(to), "amount": amount }).to_string();
+        let reply = self.call(tenant, "transfer", body.as_bytes())?;
+        self.ledger.replayed += u64::from(!reply.header("idempotent-replayed").is_empty());
+        self.ledger.record_transfer(tenant, (from, to), amount as u64);
         Ok(())
     }
 
-    /// All accounts of a tenant, which together hold what they began with.
+    /// Reads all of a tenant's balances and checks their total.
     fn balances(&mut self, tenant: usize) -> Result<BTreeMap<String, u64>> {
-        let balances: BTreeMap<String, u64> = self.ask(tenant, "balances", b"")?.json()?;
-        conserved(tenant, &balances)?;
-        self.books.checks += 1;
+        let balances: BTreeMap<String, u64> = self.call(tenant, "balances", b"")?.json()?;
+        check_total(tenant, &balances)?;
+        self.ledger.checks += 1;
         Ok(balances)
     }
 
-    /// Makes a call until it is answered.
-    fn ask(&mut self, tenant: usize, method: &str, body: &[u8]) -> Result<Reply> {
+    /// Retries a call until it gets a reply.
+    fn call(&mut self, tenant: usize, method: &str, body: &[u8]) -> Result<Reply> {
         let key = format!("{}-{tenant}", self.load.name);
-        let idempotency = format!("{}-{}-{}", self.load.name, self.number, self.turn);
+        let idempotency = format!("{}-{}-{}", self.load.name, self.number, self.sequence);
         let writes = method != "balances";
         let attempt = Attempt {
             workload: WORKLOAD,
             key: &key,
             method,
             body,
-            idempotency: writes.then_some(idempotency.as_str()),
-            patience: PATIENCE,
+            idempotency_key: writes.then_some(idempotency.as_str()),
+            timeout: ATTEMPT_TIMEOUT,
         };
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            self.turn += 1;
-            let node = &self.load.nodes[self.turn % self.load.nodes.len()];
-            let words = match attempt.send(&self.http, node) {
-                End::Answered(reply) => {
-                    self.books.slowest = self.books.slowest.max(begun.elapsed());
-                    self.books.answered.push(reply.answered);
-                    self.load.made.fetch_add(1, Ordering::Relaxed);
-                    return reply.good().with_context(|| format!("{method} for tenant {tenant}"));
+            self.sequence += 1;
+            let node = &self.load.nodes[self.sequence % self.load.nodes.len()];
+            let error = match attempt.send(&self.http, node) {
+                AttemptOutcome::Answered(reply) => {
+                    self.ledger.slowest = self.ledger.slowest.max(started.elapsed());
+                    self.ledger.reply_times.push(reply.received);
+                    self.load.completed.fetch_add(1, Ordering::Relaxed);
+                    return reply.ensure_ok().with_context(|| format!("{method} for tenant {tenant}"));
                 }
-                End::NotExecuted(words) | End::Unknown(words) => words,
+                AttemptOutcome::NotExecuted(error) | AttemptOutcome::Unknown(error) => error,
             };
-            self.books.again += 1;
-            if begun.elapsed() > AGAIN_MAX {
+            self.ledger.retries += 1;
+            if started.elapsed() > RETRY_MAX {
                 bail!(
-                    "{method} for tenant {tenant} was not answered within {AGAIN_MAX:?}; the last: {words}"
+                    "{method} for tenant {tenant} was not answered within {RETRY_MAX:?}; the last: {error}"
                 );
             }
-            thread::sleep(REST);
+            thread::sleep(RETRY_DELAY);
         }
     }
 }
@@ -246,44 +252,44 @@ impl<'a> Teller<'a> {
 mod tests {
     use super::*;
 
-    fn opened() -> BTreeMap<String, u64> {
-        (0..ACCOUNTS).map(|account| (name(account), OPENING)).collect()
+    fn opening_balances() -> BTreeMap<String, u64> {
+        (0..ACCOUNTS).map(|account| (account_name(account), OPENING_BALANCE)).collect()
     }
 
-    /// What the accounts hold after transfers, the from, to and amount of each.
-    fn after(transfers: &[(usize, usize, u64)]) -> BTreeMap<String, u64> {
-        let mut accounts = opened();
+    /// Returns the balances after `transfers`, each given as (from, to, amount).
+    fn balances_after(transfers: &[(usize, usize, u64)]) -> BTreeMap<String, u64> {
+        let mut accounts = opening_balances();
         for (from, to, amount) in transfers {
-            *accounts.entry(name(*from)).or_default() -= amount;
-            *accounts.entry(name(*to)).or_default() += amount;
+            *accounts.entry(account_name(*from)).or_default() -= amount;
+            *accounts.entry(account_name(*to)).or_default() += amount;
         }
         accounts
     }
 
     #[test]
-    fn a_transfer_that_is_lost_or_counts_twice_is_found_though_no_money_is() {
-        let mut books = Books::default();
-        books.transferred(3, (0, 1), 5);
-        books.transferred(3, (1, 2), 7);
-        books.agree(3, &after(&[(0, 1, 5), (1, 2, 7)])).unwrap();
+    fn detects_lost_or_duplicated_transfer() {
+        let mut ledger = Ledger::default();
+        ledger.record_transfer(3, (0, 1), 5);
+        ledger.record_transfer(3, (1, 2), 7);
+        ledger.check_balances(3, &balances_after(&[(0, 1, 5), (1, 2, 7)])).unwrap();
         for wrong in [&[(0, 1, 5)][..], &[(0, 1, 5), (1, 2, 7), (1, 2, 7)], &[(0, 1, 5), (1, 2, 6)]] {
-            let found = after(wrong);
-            conserved(3, &found).unwrap();
-            assert!(books.agree(3, &found).is_err(), "{wrong:?}");
+            let found = balances_after(wrong);
+            check_total(3, &found).unwrap();
+            assert!(ledger.check_balances(3, &found).is_err(), "{wrong:?}");
         }
     }
 
     #[test]
-    fn money_that_is_made_or_lost_and_an_account_that_is_gone_are_found() {
-        conserved(0, &opened()).unwrap();
-        for balance in [OPENING - 1, OPENING + 1, 0] {
-            let mut accounts = opened();
-            accounts.insert(name(4), balance);
-            assert!(conserved(0, &accounts).is_err());
+    fn detects_changed_total_or_missing_account() {
+        check_total(0, &opening_balances()).unwrap();
+        for balance in [OPENING_BALANCE - 1, OPENING_BALANCE + 1, 0] {
+            let mut accounts = opening_balances();
+            accounts.insert(account_name(4), balance);
+            assert!(check_total(0, &accounts).is_err());
         }
-        let mut accounts = opened();
-        accounts.remove(&name(4));
-        accounts.insert(name(5), 2 * OPENING);
-        assert!(conserved(0, &accounts).is_err());
+        let mut accounts = opening_balances();
+        accounts.remove(&account_name(4));
+        accounts.insert(account_name(5), 2 * OPENING_BALANCE);
+        assert!(check_total(0, &accounts).is_err());
     }
 }

@@ -10,52 +10,48 @@ use shardloom_api::shards::{Shard, ShardState};
 use shardloom_api::status::Status;
 use tempfile::TempDir;
 
-use crate::http::{Ask, Http, Reply, call_path, enough_vote, segment};
-use crate::mount::{Disks, Mount};
+use crate::http::{HttpClient, Reply, RequestBuilder, call_path, check_voter_count, encode_segment};
+use crate::mount::{DiskKind, Mount};
 use crate::network::Network;
-pub use crate::options::Options;
+pub use crate::options::ClusterOptions;
 use crate::orphans;
-use crate::process::Process;
+use crate::process::NodeProcess;
 use crate::wait::until;
 
-/// How long a cluster may take to serve, on a machine that does much else.
+/// The time allowed for a cluster to start serving on a busy machine.
 pub const READY_MAX: Duration = Duration::from_secs(60);
-/// How long nothing must have moved for a map to count as settled: the planner looks more often.
+/// How long the shard map must stay unchanged to count as settled. This is longer than the planner's
+/// interval.
 pub const SETTLED: Duration = Duration::from_millis(1500);
-/// How long a process may take to end when told to.
-pub const END_MAX: Duration = Duration::from_secs(30);
-/// How long a deploy may take: a debug build compiles guests slowly.
+/// The time allowed for a process to exit.
+pub const EXIT_MAX: Duration = Duration::from_secs(30);
+/// The time allowed for a deploy. Debug builds compile guests slowly.
 pub const DEPLOY_MAX: Duration = Duration::from_secs(180);
 
-/// A running cluster. Its processes end, and its data goes, when it is dropped.
+/// A running cluster. Dropping it kills its processes and deletes its data.
 pub struct Cluster {
-    // Dropped in this order: a process before what it uses.
-    nodes: Vec<Process>,
+    // Fields drop in this order, so the processes exit before their resources are released.
+    nodes: Vec<NodeProcess>,
     network: Network,
-    disks: Disks,
+    disks: DiskKind,
     mounts: Vec<Option<Mount>>,
     flags: Vec<String>,
-    /// The binary of nodes that are added; none, the one that is tested.
+    /// The binary for newly added nodes. `None` selects the binary under test.
     pub binary: Option<PathBuf>,
     token: String,
-    http: Http,
+    http: HttpClient,
     directory: TempDir,
 }
 
 impl Cluster {
-    /// Starts some nodes and waits until all shards are served.
-    ///
-    /// # Errors
-    /// If that does not happen in time; the nodes' logs are printed.
+    /// Starts `nodes` nodes and waits until all shards are served. On a timeout, the error includes the
+    /// nodes' logs.
     pub fn start(nodes: usize) -> Result<Self> {
-        Self::start_with(Options::of(nodes)?)
+        Self::start_with(ClusterOptions::new(nodes)?)
     }
 
-    /// Starts a cluster and waits until all shards are served.
-    ///
-    /// # Errors
-    /// If that does not happen in time; the nodes' logs are printed.
-    pub fn start_with(options: Options) -> Result<Self> {
+    /// Like [`Cluster::start`], but with custom options.
+    pub fn start_with(options: ClusterOptions) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix(&orphans::prefix()).tempdir()?;
         let flags = [options.flags, options.network.flags()].concat();
         let mut cluster = Self {
@@ -66,30 +62,37 @@ impl Cluster {
             flags,
             binary: options.binary,
             token: String::new(),
-            http: Http::new(),
+            http: HttpClient::new(),
             directory,
         };
-        let made = ["--shards", &options.shards.to_string(), "--replicas", &options.replicas.to_string()];
-        let first =
-            [["--bootstrap".to_owned()].as_slice(), &made.map(str::to_owned), &options.first_flags].concat();
-        let settled = cluster.settle(options.nodes, &first, &options.progress);
+        let layout_flags =
+            ["--shards", &options.shards.to_string(), "--replicas", &options.replicas.to_string()];
+        let first = [
+            ["--bootstrap".to_owned()].as_slice(),
+            &layout_flags.map(str::to_owned),
+            &options.bootstrap_flags,
+        ]
+        .concat();
+        let settled = cluster.start_nodes(options.nodes, &first, &options.progress);
         match settled {
             Ok(()) => Ok(cluster),
             Err(error) => bail!("{error:#}\n{}", cluster.logs()),
         }
     }
 
-    fn settle(&mut self, nodes: usize, first_flags: &[String], progress: &dyn Fn(&str)) -> Result<()> {
+    fn start_nodes(&mut self, nodes: usize, first_flags: &[String], progress: &dyn Fn(&str)) -> Result<()> {
         progress("the first node makes the cluster");
         let first = self.add(first_flags)?;
         self.token = until("the admin token", READY_MAX, || {
-            self.nodes[first].check()?;
-            let text = std::fs::read_to_string(self.nodes[first].data().join("admin.token"))?;
+            self.nodes[first].check_alive()?;
+            let text = std::fs::read_to_string(self.nodes[first].data_directory().join("admin.token"))?;
             ensure!(!text.trim().is_empty(), "it is empty");
             Ok(text.trim().to_owned())
         })?;
         self.wait_until_served(READY_MAX)?;
-        until("the first node to be ready", READY_MAX, || self.ask(first, "GET", "/readyz").send()?.good())?;
+        until("the first node to be ready", READY_MAX, || {
+            self.request(first, "GET", "/readyz").send()?.ensure_ok()
+        })?;
         let tokens: Vec<String> = (1..nodes).map(|_| self.create_token()).collect::<Result<_>>()?;
         for token in tokens {
             progress(&format!("node {} of {nodes} joins", self.size() + 1));
@@ -101,20 +104,20 @@ impl Cluster {
         self.wait_until_settled(READY_MAX)
     }
 
-    /// Waits until all shards are served, enough nodes vote, and nothing has moved for a while: guests forget what they know when they move.
+    /// Waits until all shards are served, enough nodes vote, and the shard map is stable. Guests lose their
+    /// in-memory state when a shard moves.
     ///
-    /// # Errors
-    /// If that does not happen in time, or a node ends by itself.
-    pub fn wait_until_settled(&mut self, within: Duration) -> Result<()> {
+    /// Fails early if a node exits.
+    pub fn wait_until_settled(&mut self, timeout: Duration) -> Result<()> {
         let mut before: Option<(Instant, Vec<Shard>)> = None;
-        until("a map that stays as it is", within, || {
-            self.nodes.iter_mut().try_for_each(Process::check)?;
+        until("a map that stays as it is", timeout, || {
+            self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             let views: Vec<Vec<Shard>> =
                 self.running().map(|node| self.shards(node.index)).collect::<Result<_>>()?;
             ensure!(views.windows(2).all(|pair| pair[0] == pair[1]), "the nodes' views differ");
             let view = views.into_iter().next().context("no node runs")?;
             ensure!(view.iter().all(|shard| shard.state == ShardState::Served), "not all shards are served");
-            enough_vote(&self.status(self.any()?)?)?;
+            check_voter_count(&self.status(self.first_running()?)?)?;
             match &before {
                 Some((since, same)) if *same == view => {
                     ensure!(since.elapsed() >= SETTLED, "nothing has moved for {:?}", since.elapsed());
@@ -128,218 +131,162 @@ impl Cluster {
         })
     }
 
-    /// The ends of all nodes' logs.
+    /// Returns the tail of every node's log.
     pub fn logs(&self) -> String {
-        let log = |node: &Process| {
-            let ended = if node.runs() { "" } else { ", not running" };
-            format!("--- log of node {} ({}{ended}):\n{}", node.index, node.addresses.http, node.log_tail())
+        let log = |node: &NodeProcess| {
+            let suffix = if node.is_running() { "" } else { ", not running" };
+            format!("--- log of node {} ({}{suffix}):\n{}", node.index, node.addresses.http, node.log_tail())
         };
         self.nodes.iter().map(log).collect::<Vec<_>>().join("\n")
     }
 
-    /// Starts one more node that joins by a fresh token, and returns its index without waiting for it.
-    ///
-    /// # Errors
-    /// If no token can be had or the process does not start.
+    /// Starts a node that joins with a new token, and returns its index without waiting for it.
     pub fn join(&mut self) -> Result<usize> {
         let token = self.create_token()?;
         let flags = self.join_flags(&token)?;
         self.add(&flags)
     }
 
-    /// The flags with which a node joins by this token.
-    ///
-    /// # Errors
-    /// If there is no node to join.
+    /// Returns the flags that make a node join with `token`.
     pub fn join_flags(&self, token: &str) -> Result<Vec<String>> {
         let members: Vec<String> = self.running().map(|node| node.addresses.peer.to_string()).collect();
         ensure!(!members.is_empty(), "no node runs");
         Ok(["--join", &members.join(","), "--token", token].map(str::to_owned).into())
     }
 
-    /// Starts one more node with these flags, and returns its index.
-    ///
-    /// # Errors
-    /// If its process does not start.
+    /// Starts another node with `flags`, and returns its index.
     pub fn add(&mut self, flags: &[String]) -> Result<usize> {
         let index = self.nodes.len();
         let addresses = self.network.addresses(index)?;
-        let mut node = Process::new(index, addresses, self.directory.path());
+        let mut node = NodeProcess::new(index, addresses, self.directory.path());
         node.launcher = self.network.launcher(index);
         node.binary = self.binary.clone();
-        self.mounts.push(self.disks.make(&node.data())?);
+        self.mounts.push(self.disks.mount(&node.data_directory())?);
         node.start(&[flags, &self.flags].concat())?;
         self.nodes.push(node);
         Ok(index)
     }
 
-    /// A fresh join token.
-    ///
-    /// # Errors
-    /// If no node gives one.
+    /// Creates a join token.
     pub fn create_token(&self) -> Result<String> {
         until("a join token", READY_MAX, || {
-            let reply = self.admin(self.any()?, "POST", "/v1/admin/tokens").send()?.good()?;
+            let reply = self.admin(self.first_running()?, "POST", "/v1/admin/tokens").send()?.ensure_ok()?;
             let token = reply.json::<Value>()?["token"].as_str().map(str::to_owned);
             token.context("no token in the reply")
         })
     }
 
-    /// A node, by its number from 0.
-    pub fn node(&self, index: usize) -> &Process {
+    /// Returns a node by its zero-based index.
+    pub fn node(&self, index: usize) -> &NodeProcess {
         &self.nodes[index]
     }
 
-    /// A node, by its number from 0, to do something to it.
-    pub fn node_mut(&mut self, index: usize) -> &mut Process {
+    pub fn node_mut(&mut self, index: usize) -> &mut NodeProcess {
         &mut self.nodes[index]
     }
 
-    /// Where the nodes listen.
     pub fn network(&self) -> &Network {
         &self.network
     }
 
-    /// What a node's file system is mounted by, to put another in its place.
+    /// Returns a node's mount, so that the caller can replace it.
     pub(crate) fn mount_mut(&mut self, index: usize) -> &mut Option<Mount> {
         &mut self.mounts[index]
     }
 
-    /// How many nodes were ever started.
+    /// Returns the number of nodes ever added, including stopped ones.
     pub fn size(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Where the cluster's files are.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// The admin token.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// The nodes whose processes run.
-    pub fn running(&self) -> impl Iterator<Item = &Process> {
-        self.nodes.iter().filter(|node| node.runs())
+    pub fn running(&self) -> impl Iterator<Item = &NodeProcess> {
+        self.nodes.iter().filter(|node| node.is_running())
     }
 
-    /// Ends a node's process at once.
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, index: usize) -> Result<()> {
         self.nodes[index].kill()
     }
 
-    /// Halts a node's process.
-    ///
-    /// # Errors
-    /// If it does not run.
-    pub fn stop(&self, index: usize) -> Result<()> {
-        self.nodes[index].stop()
+    /// Pauses a node with SIGSTOP.
+    pub fn pause(&self, index: usize) -> Result<()> {
+        self.nodes[index].pause()
     }
 
-    /// Lets a halted process go on.
-    ///
-    /// # Errors
-    /// If it does not run.
-    pub fn cont(&self, index: usize) -> Result<()> {
-        self.nodes[index].cont()
+    /// Resumes a paused node with SIGCONT.
+    pub fn resume(&self, index: usize) -> Result<()> {
+        self.nodes[index].resume()
     }
 
-    /// Tells a node to hand over and end, and waits until it has ended well.
-    ///
-    /// # Errors
-    /// If it does not, or its exit code says that something went wrong.
+    /// Shuts a node down gracefully, which hands over its shards. Fails unless it exits successfully.
     pub fn terminate(&mut self, index: usize) -> Result<()> {
-        let status = self.nodes[index].terminate(END_MAX)?;
+        let status = self.nodes[index].terminate(EXIT_MAX)?;
         ensure!(status.success(), "node {index} ended with {status}\n{}", self.nodes[index].log_tail());
         Ok(())
     }
 
-    /// Starts a node again from its disk alone.
-    ///
-    /// # Errors
-    /// If its process does not start.
+    /// Restarts a node from its data directory, without join flags.
     pub fn restart(&mut self, index: usize) -> Result<()> {
         self.restart_with(index, &[])
     }
 
-    /// Starts a node again, with these flags as well.
-    ///
-    /// # Errors
-    /// If its process does not start.
+    /// Restarts a node with additional flags.
     pub fn restart_with(&mut self, index: usize, flags: &[String]) -> Result<()> {
         self.nodes[index].start(&[flags, &self.flags].concat())
     }
 
-    /// What a node says about the cluster.
-    ///
-    /// # Errors
-    /// If it does not say anything.
+    /// Returns the cluster status that a node reports.
     pub fn status(&self, index: usize) -> Result<Status> {
-        self.admin(index, "GET", "/v1/status").send()?.good()?.json()
+        self.admin(index, "GET", "/v1/status").send()?.ensure_ok()?.json()
     }
 
-    /// What a node says about the shards.
-    ///
-    /// # Errors
-    /// If it does not say anything.
+    /// Returns the shards that a node reports.
     pub fn shards(&self, index: usize) -> Result<Vec<Shard>> {
-        self.admin(index, "GET", "/v1/shards").send()?.good()?.json()
+        self.admin(index, "GET", "/v1/shards").send()?.ensure_ok()?.json()
     }
 
-    /// The first node that runs.
-    ///
-    /// # Errors
-    /// If none does.
-    pub fn any(&self) -> Result<usize> {
+    /// Returns the index of the first running node.
+    pub fn first_running(&self) -> Result<usize> {
         self.running().map(|node| node.index).next().context("no node runs")
     }
 
-    /// The number of the node with this id.
-    ///
-    /// # Errors
-    /// If no member has it.
+    /// Returns the index of the member with this ID.
     pub fn index_of(&self, id: &str) -> Result<usize> {
-        let status = self.status(self.any()?)?;
+        let status = self.status(self.first_running()?)?;
         let state = status.nodes.iter().find(|node| node.id == id);
         let http = &state.with_context(|| format!("no member {id}"))?.http;
         let index = self.nodes.iter().position(|node| node.addresses.http.to_string() == *http);
         index.with_context(|| format!("no node at {http}"))
     }
 
-    /// The id of a node.
-    ///
-    /// # Errors
-    /// If it is no member.
+    /// Returns a node's ID. Fails if the node is not a member.
     pub fn id_of(&self, index: usize) -> Result<String> {
         let http = self.nodes[index].addresses.http.to_string();
-        let status = self.status(self.any()?)?;
+        let status = self.status(self.first_running()?)?;
         let state = status.nodes.into_iter().find(|node| node.http == http);
         Ok(state.with_context(|| format!("no member at {http}"))?.id)
     }
 
-    /// The number of the node that leads.
-    ///
-    /// # Errors
-    /// If none does in time.
+    /// Waits for a leader and returns its index.
     pub fn leader(&self) -> Result<usize> {
         until("a leader", READY_MAX, || {
-            let id = self.status(self.any()?)?.leader.context("none leads")?;
+            let id = self.status(self.first_running()?)?.leader.context("none leads")?;
             self.index_of(&id)
         })
     }
 
-    /// Waits until every running node says that all shards are served.
-    ///
-    /// # Errors
-    /// If that does not happen in time, or a node ends by itself.
-    pub fn wait_until_served(&mut self, within: Duration) -> Result<()> {
-        until("all shards served", within, || {
-            self.nodes.iter_mut().try_for_each(Process::check)?;
+    /// Waits until every running node reports that all shards are served. Fails early if a node exits.
+    pub fn wait_until_served(&mut self, timeout: Duration) -> Result<()> {
+        until("all shards served", timeout, || {
+            self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in self.running() {
                 let totals = self.status(node.index)?.shards;
                 ensure!(totals.all_served(), "node {} says {totals:?}", node.index);
@@ -348,13 +295,10 @@ impl Cluster {
         })
     }
 
-    /// Waits until every running node knows this many live members.
-    ///
-    /// # Errors
-    /// If that does not happen in time, or a node ends by itself.
-    pub fn wait_for_members(&mut self, count: usize, within: Duration) -> Result<()> {
-        until("all members live", within, || {
-            self.nodes.iter_mut().try_for_each(Process::check)?;
+    /// Waits until every running node reports `count` live members. Fails early if a node exits.
+    pub fn wait_for_members(&mut self, count: usize, timeout: Duration) -> Result<()> {
+        until("all members live", timeout, || {
+            self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in self.running() {
                 let nodes = self.status(node.index)?.nodes;
                 let live = nodes.iter().filter(|node| node.state == NodeState::Live).count();
@@ -364,54 +308,43 @@ impl Cluster {
         })
     }
 
-    /// Waits until something is true of the cluster.
-    ///
-    /// # Errors
-    /// If it does not become so in time.
+    /// Polls `condition` until it succeeds or the timeout expires.
     pub fn wait<T>(
         &self,
         what: &str,
-        within: Duration,
-        mut look: impl FnMut(&Self) -> Result<T>,
+        timeout: Duration,
+        mut condition: impl FnMut(&Self) -> Result<T>,
     ) -> Result<T> {
-        until(what, within, || look(self))
+        until(what, timeout, || condition(self))
     }
 
-    /// Begins a request to a node.
-    pub fn ask(&self, index: usize, method: &'static str, path: &str) -> Ask<'_> {
-        self.http.ask(method, self.url(index, path))
+    /// Builds a request to a node.
+    pub fn request(&self, index: usize, method: &'static str, path: &str) -> RequestBuilder<'_> {
+        self.http.request(method, self.url(index, path))
     }
 
-    /// Begins a request to a node with the admin token.
-    pub fn admin(&self, index: usize, method: &'static str, path: &str) -> Ask<'_> {
-        self.ask(index, method, path).token(&self.token)
+    /// Builds a request to a node with the admin token.
+    pub fn admin(&self, index: usize, method: &'static str, path: &str) -> RequestBuilder<'_> {
+        self.request(index, method, path).token(&self.token)
     }
 
-    /// The URL of a path on a node.
     pub fn url(&self, index: usize, path: &str) -> String {
         format!("http://{}{path}", self.nodes[index].addresses.http)
     }
 
-    /// Calls a workload through a node.
-    ///
-    /// # Errors
-    /// If no answer came; an answer with an error status is an answer.
+    /// Calls a workload through a node. A reply with an error status is returned as `Ok`.
     pub fn call(&self, index: usize, workload: &str, key: &str, method: &str, body: &[u8]) -> Result<Reply> {
-        self.ask(index, "POST", &call_path(workload, key, method)).body(body).send()
+        self.request(index, "POST", &call_path(workload, key, method)).body(body).send()
     }
 
-    /// The data directories, for tests that look into them.
     pub fn data_directories(&self) -> Vec<PathBuf> {
-        self.nodes.iter().map(Process::data).collect()
+        self.nodes.iter().map(NodeProcess::data_directory).collect()
     }
 
-    /// Puts a component's manifest by hand.
-    ///
-    /// # Errors
-    /// If no answer came.
+    /// Puts a workload's manifest through the HTTP API, bypassing the CLI.
     pub fn put_workload(&self, index: usize, name: &str, digest: &str) -> Result<Reply> {
-        let path = format!("/v1/workloads/{}", segment(name));
-        self.admin(index, "PUT", &path).json(&json!({ "component": digest })).within(DEPLOY_MAX).send()
+        let path = format!("/v1/workloads/{}", encode_segment(name));
+        self.admin(index, "PUT", &path).json(&json!({ "component": digest })).timeout(DEPLOY_MAX).send()
     }
 }
 
@@ -424,12 +357,12 @@ impl Drop for Cluster {
     }
 }
 
-/// Runs a test on a cluster; if it fails, says why, before and after what the nodes logged: long logs are cut in
-/// their midst.
+/// Runs a test on a new cluster. On failure, the error is printed both before and after the nodes' logs,
+/// because long output is truncated in the middle.
 ///
 /// # Panics
 /// If the cluster does not start, or the test fails.
-pub fn check(options: Result<Options>, test: impl FnOnce(&mut Cluster) -> Result<()>) {
+pub fn check(options: Result<ClusterOptions>, test: impl FnOnce(&mut Cluster) -> Result<()>) {
     let mut cluster = match options.and_then(Cluster::start_with) {
         Ok(cluster) => cluster,
         Err(error) => panic!("the cluster does not start: {error:#}"),

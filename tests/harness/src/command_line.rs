@@ -1,4 +1,4 @@
-//! The command line, as somebody runs it at a terminal of their own.
+//! Runs the CLI as a user would, in an isolated environment.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,37 +8,30 @@ use anyhow::{Result, ensure};
 use crate::artefacts;
 use crate::process::clean_environment;
 
-/// Who runs it: which nodes they know, and by what token.
+/// A CLI user's servers, admin token and configuration directory.
 #[derive(Clone, Debug)]
 pub struct CommandLine {
-    /// The nodes, as URLs.
+    /// The nodes' URLs.
     pub servers: Vec<String>,
-    /// An admin token.
     pub token: String,
-    /// Where their own files are.
+    /// The directory for the user's own files.
     pub directory: PathBuf,
 }
 
 impl CommandLine {
-    /// A command that has not begun.
-    ///
-    /// # Errors
-    /// If the binary cannot be built.
-    pub fn command(&self, words: &[&str]) -> Result<Command> {
+    /// Builds a CLI command without running it.
+    pub fn command(&self, args: &[&str]) -> Result<Command> {
         let mut command = Command::new(artefacts::binary()?);
         clean_environment(&mut command, &self.directory);
         command.env("SHARDLOOM_SERVER", self.servers.join(",")).env("SHARDLOOM_ADMIN_TOKEN", &self.token);
-        command.args(words);
+        command.args(args);
         Ok(command)
     }
 
-    /// Runs a command, and returns what it printed.
-    ///
-    /// # Errors
-    /// If it ends with another code than 0; what it said is in the error.
-    pub fn run(&self, words: &[&str]) -> Result<String> {
-        let output = self.command(words)?.output()?;
-        ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
+    /// Runs a command and returns its stdout. On a non-zero exit code, the error includes its stderr.
+    pub fn run(&self, args: &[&str]) -> Result<String> {
+        let output = self.command(args)?.output()?;
+        ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }

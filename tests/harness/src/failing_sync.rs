@@ -1,4 +1,5 @@
-//! A node whose fdatasync fails when it is told to: a small library, compiled here and preloaded into the node.
+//! Makes a node's fdatasync fail on demand, through a small library that is compiled here and preloaded into
+//! the node.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,10 +8,9 @@ use anyhow::{Context, Result};
 
 use crate::tool::compile_library;
 
-/// The library's source.
 const SOURCE: &str = include_str!("failing_sync.c");
 
-/// The library, and the file that makes it fail.
+/// The paths of the library and its trigger files.
 #[derive(Debug)]
 pub struct FailingSync {
     library: PathBuf,
@@ -19,17 +19,14 @@ pub struct FailingSync {
 }
 
 impl FailingSync {
-    /// Compiles the library into a directory.
-    ///
-    /// # Errors
-    /// If the machine has no C compiler.
+    /// Compiles the library into `directory`. Requires a C compiler.
     pub fn compile(directory: &Path) -> Result<Self> {
-        let made = Self::in_directory(directory);
-        compile_library(SOURCE, &made.library)?;
-        Ok(made)
+        let this = Self::in_directory(directory);
+        compile_library(SOURCE, &this.library)?;
+        Ok(this)
     }
 
-    /// The library that was compiled into a directory.
+    /// Refers to a library that was already compiled into `directory`.
     pub fn in_directory(directory: &Path) -> Self {
         Self {
             library: directory.join("failing-sync.so"),
@@ -38,7 +35,7 @@ impl FailingSync {
         }
     }
 
-    /// The variables of a process that it is preloaded into.
+    /// Returns the environment variables that preload the library into a process.
     pub fn environment(&self) -> Vec<(String, String)> {
         let text = |path: &Path| path.to_string_lossy().into_owned();
         vec![
@@ -48,35 +45,23 @@ impl FailingSync {
         ]
     }
 
-    /// From now on, every fdatasync of the process fails.
-    ///
-    /// # Errors
-    /// If the file that says so cannot be made.
+    /// Makes every later fdatasync of the process fail.
     pub fn fail(&self) -> Result<()> {
         fs::write(&self.trigger, "").context("the trigger")
     }
 
     /// Blocks every fdatasync of the process until [`FailingSync::resume`].
-    ///
-    /// # Errors
-    /// If the trigger file cannot be created.
     pub fn hang(&self) -> Result<()> {
         fs::write(&self.hang_trigger, "").context("the trigger")
     }
 
     /// Lets blocked calls complete.
-    ///
-    /// # Errors
-    /// If the trigger file cannot be removed.
     pub fn resume(&self) -> Result<()> {
         fs::remove_file(&self.hang_trigger).context("the trigger")
     }
 
-    /// From now on, none fails.
-    ///
-    /// # Errors
-    /// If the file that says otherwise cannot be removed.
-    pub fn mend(&self) -> Result<()> {
+    /// Undoes [`FailingSync::fail`].
+    pub fn heal(&self) -> Result<()> {
         fs::remove_file(&self.trigger).context("the trigger")
     }
 }

@@ -1,52 +1,48 @@
-//! The HTTP contract as plain data.
+//! An HTTP client for the node API, with replies as plain data.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-pub use shardloom_api::endpoint::segment;
+pub use shardloom_api::endpoint::encode_segment;
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_api::status::Status;
 use ureq::RequestExt;
 use ureq::http::{HeaderMap, Request};
 
-/// How long a node may take to answer where nothing else is said.
-pub const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// The default request timeout.
+pub const REPLY_MAX: Duration = Duration::from_secs(15);
 
-/// A client of nodes.
+/// An HTTP client for nodes.
 #[derive(Clone)]
-pub struct Http {
+pub struct HttpClient {
     agent: ureq::Agent,
 }
 
-/// A node's answer.
+/// An HTTP response from a node.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// The HTTP status.
     pub status: u16,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body.
     pub body: Vec<u8>,
     /// When the request was sent.
     pub sent: Instant,
-    /// When the answer was there.
-    pub answered: Instant,
+    /// When the response was fully received.
+    pub received: Instant,
 }
 
 impl Reply {
-    /// A header as text; empty where there is none.
+    /// Returns a header's value, or an empty string if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The `code` of a problem; empty where the body is none.
+    /// Returns the `code` of a problem response, or an empty string for any other body.
     pub fn code(&self) -> String {
         self.json::<Value>()
             .ok()
@@ -54,29 +50,23 @@ impl Reply {
             .unwrap_or_default()
     }
 
-    /// The body as JSON.
-    ///
-    /// # Errors
-    /// If it is something else.
+    /// Parses the body as JSON.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_slice(&self.body)
             .with_context(|| format!("status {}, body {:?}", self.status, self.text()))
     }
 
-    /// Which node answered for which shard under which epoch, where the reply says so.
-    pub fn stamp(&self) -> Option<Stamp> {
-        Some(Stamp {
+    /// Returns the node, shard and epoch from the headers, if all are present.
+    pub fn owner_stamp(&self) -> Option<OwnerStamp> {
+        Some(OwnerStamp {
             node: Some(self.header("shardloom-node")).filter(|node| !node.is_empty())?.to_owned(),
             shard: self.header("shardloom-shard").parse().ok()?,
             epoch: self.header("shardloom-epoch").parse().ok()?,
         })
     }
 
-    /// Itself if it is a success.
-    ///
-    /// # Errors
-    /// What the node said, if not.
-    pub fn good(self) -> Result<Self> {
+    /// Returns an error that includes the body if the status is 400 or higher.
+    pub fn ensure_ok(self) -> Result<Self> {
         if self.status < 400 {
             return Ok(self);
         }
@@ -84,9 +74,9 @@ impl Reply {
     }
 }
 
-/// What the headers of a reply say about who answered.
+/// The response headers that identify the owner that served a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stamp {
+pub struct OwnerStamp {
     /// The node that ran the call.
     pub node: String,
     /// The key's shard.
@@ -95,94 +85,89 @@ pub struct Stamp {
     pub epoch: u64,
 }
 
-/// The control group has so many voters at most.
+/// The maximum number of voters in the Raft group.
 const VOTERS_MAX: usize = 5;
 
-/// Whether as many of the live nodes vote as can: an odd number.
-///
-/// # Errors
-/// If there are fewer.
-pub fn enough_vote(status: &Status) -> Result<()> {
+/// Checks that the largest possible odd number of live nodes are voters.
+pub fn check_voter_count(status: &Status) -> Result<()> {
     let live = || status.nodes.iter().filter(|node| node.state == NodeState::Live);
-    let (able, voters) =
+    let (eligible, voters) =
         (live().count().min(VOTERS_MAX), live().filter(|node| node.role != NodeRole::Learner).count());
-    ensure!(voters >= able - usize::from(able % 2 == 0), "{voters} of {able} nodes vote");
+    ensure!(voters >= eligible - usize::from(eligible % 2 == 0), "{voters} of {eligible} nodes vote");
     Ok(())
 }
 
-/// A request under construction.
-pub struct Ask<'a> {
-    http: &'a Http,
+pub struct RequestBuilder<'a> {
+    http: &'a HttpClient,
     method: &'static str,
     url: String,
     headers: Vec<(String, String)>,
     body: Vec<u8>,
-    within: Duration,
+    timeout: Duration,
 }
 
-impl Default for Http {
+impl Default for HttpClient {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Http {
-    /// A client that keeps no connection for another request, so that a killed node never breaks the next one.
+impl HttpClient {
+    /// Creates a client that never reuses connections, so that a killed node cannot break the next request.
     pub fn new() -> Self {
         Self::with_connections(0)
     }
 
-    /// A client that keeps up to this many connections: for measurements.
-    pub fn with_connections(kept: usize) -> Self {
+    /// Creates a client that keeps up to `idle_max` connections open, for benchmarks.
+    pub fn with_connections(idle_max: usize) -> Self {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
             .proxy(None)
-            .max_idle_connections(kept)
-            .max_idle_connections_per_host(kept)
+            .max_idle_connections(idle_max)
+            .max_idle_connections_per_host(idle_max)
             .build();
         Self { agent: config.new_agent() }
     }
 
-    /// Begins a request.
-    pub fn ask(&self, method: &'static str, url: impl Into<String>) -> Ask<'_> {
-        Ask { http: self, method, url: url.into(), headers: Vec::new(), body: Vec::new(), within: ANSWER_MAX }
+    pub fn request(&self, method: &'static str, url: impl Into<String>) -> RequestBuilder<'_> {
+        RequestBuilder {
+            http: self,
+            method,
+            url: url.into(),
+            headers: Vec::new(),
+            body: Vec::new(),
+            timeout: REPLY_MAX,
+        }
     }
 }
 
-impl Ask<'_> {
-    /// Adds a header.
+impl RequestBuilder<'_> {
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Shows an admin token.
+    /// Sets the admin token.
     pub fn token(self, token: &str) -> Self {
         self.header("authorization", &format!("Bearer {token}"))
     }
 
-    /// Sends this body.
     pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
         self.body = body.into();
         self
     }
 
-    /// Sends this JSON.
     pub fn json(self, value: &Value) -> Self {
         self.header("content-type", "application/json").body(value.to_string())
     }
 
-    /// Waits this long for the answer.
-    pub fn within(mut self, within: Duration) -> Self {
-        self.within = within;
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
-    /// Sends the request.
-    ///
-    /// # Errors
-    /// If no answer came; an answer with an error status is an answer.
+    /// Sends the request. A reply with an error status is returned as `Ok`.
     pub fn send(self) -> Result<Reply> {
         let mut request = Request::builder().method(self.method).uri(&self.url);
         for (name, value) in &self.headers {
@@ -192,20 +177,20 @@ impl Ask<'_> {
         let agent = &self.http.agent;
         let reply = if self.body.is_empty() {
             let request = request.body(())?.with_agent(agent).configure();
-            request.timeout_global(Some(self.within)).run()
+            request.timeout_global(Some(self.timeout)).run()
         } else {
             let request = request.body(self.body)?.with_agent(agent).configure();
-            request.timeout_global(Some(self.within)).run()
+            request.timeout_global(Some(self.timeout)).run()
         };
         let (head, mut body) = reply.with_context(|| self.url.clone())?.into_parts();
         let body = body.with_config().limit(64 * 1024 * 1024).read_to_vec()?;
-        let answered = Instant::now();
-        Ok(Reply { status: head.status.as_u16(), headers: head.headers, body, sent, answered })
+        let received = Instant::now();
+        Ok(Reply { status: head.status.as_u16(), headers: head.headers, body, sent, received })
     }
 }
 
-/// The path of a call.
+/// Returns the URL path of a call.
 pub fn call_path(workload: &str, key: &str, method: &str) -> String {
-    let path = format!("/v1/call/{}/{}", segment(workload), segment(key));
-    if method.is_empty() { path } else { format!("{path}?method={}", segment(method)) }
+    let path = format!("/v1/call/{}/{}", encode_segment(workload), encode_segment(key));
+    if method.is_empty() { path } else { format!("{path}?method={}", encode_segment(method)) }
 }

@@ -1,68 +1,70 @@
-//! Clusters of real node processes for tests, demo and measurements.
+//! Runs clusters of real node processes for tests, the demo and benchmarks.
 //!
-//! It knows the command line, the HTTP contract and signals; it must never know how a node works inside.
+//! The harness uses only the CLI, the HTTP API and signals. It must not depend on a node's internals.
 //!
-//! - [`cluster`]: start some nodes, kill them, ask them.
-//! - [`options`]: how a cluster is made.
-//! - [`process`]: one node's process and its log.
-//! - `compiled`: code that nodes have compiled, handed on to the next ones.
-//! - [`http`]: the HTTP contract as plain data.
-//! - [`witness`]: replies held against each other.
-//! - [`command_line`]: the command line, as somebody runs it; `operated`: against a cluster.
-//! - [`load`]: counters under load, whose every answer is known.
-//! - [`sums`]: sums under load without idempotency keys.
-//! - [`history`]: what clients were told, and whether one correct object can have said it.
-//! - [`shared`]: objects that all clients write and read, judged by their histories.
-//! - [`bank`]: money that is moved, and the books of it.
-//! - [`stored`]: messages and timers, each of which counts once; `payments`: their books.
-//! - [`live`]: followers and sockets, which get each event once.
+//! - [`cluster`]: starts and kills nodes, and sends requests to them.
+//! - [`options`]: cluster configuration.
+//! - [`process`]: one node's process and log.
+//! - `compile_cache`: a compilation cache shared by all test clusters.
+//! - [`http`]: an HTTP client for the node API.
+//! - [`epoch_checker`]: checks that replies agree on owners and epochs.
+//! - [`command_line`]: runs the CLI; `cluster_cli` runs it against a cluster.
+//! - [`load`]: a counter load in which every correct reply is known in advance.
+//! - [`sums`]: a load of additions without idempotency keys.
+//! - [`history`]: operation histories and a linearizability checker.
+//! - [`shared`]: a load on objects that all clients share, checked for linearizability.
+//! - [`bank`]: a load of bank transfers, checked against a ledger.
+//! - [`durable_calls`]: an exactly-once load of messages and timers; `payments` tracks the expected balances.
+//! - [`live`]: a load of subscribers and WebSockets, which must receive each event once.
 //! - [`proxy`]: nginx, HAProxy and Caddy.
-//! - [`random`]: chance from a seed.
-//! - [`raw`]: bytes on a socket, for requests that no proper client sends.
-//! - [`small_disk`]: a data directory's file system, to be filled.
-//! - [`wait`]: waiting for conditions, with a deadline.
-//! - [`network`]: addresses that nobody else uses.
-//! - [`fault`]: what befalls a cluster beyond signals, made of the following.
-//! - [`namespaces`]: a network whose wires can be cut.
-//! - [`relay`]: a node whose answers can be lost.
+//! - [`random`]: a seeded random number generator.
+//! - [`raw`]: raw socket I/O, for malformed requests.
+//! - [`small_disk`]: a small file system for disk-full tests.
+//! - [`wait`]: polls a condition until a deadline.
+//! - [`network`]: allocates unused addresses.
+//! - [`fault`]: fault injection other than signals, built on the modules below.
+//! - [`namespaces`]: a network that can be partitioned.
+//! - [`relay`]: a UDP relay that can drop a node's replies.
 //! - [`delay`]: links that delay packets past call deadlines, and the checks for that fault.
-//! - [`sites`]: a cluster that is cut in two.
-//! - [`outside`]: a name server and a web server, for what nodes reach beyond each other.
-//! - [`mount`]: file systems of a node's own.
-//! - [`power`]: all nodes cut off from their power at one instant.
-//! - [`failing_sync`]: a node whose fdatasync fails.
-//! - [`wrong_clock`]: a node whose clock steps.
-//! - [`fullness`]: a disk that is filled and emptied again.
-//! - [`damage`]: damage to the files of a node that does not run.
-//! - `orphans`: what a harness left that was killed.
-//! - [`means`]: what the machine offers of all this.
-//! - [`tool`]: programs of the system.
-//! - [`artefacts`]: where the binary and the guests are.
+//! - [`sites`]: partitions a cluster into two sites.
+//! - [`external`]: a DNS server and a web server for the nodes' outbound requests.
+//! - [`mount`]: per-node file systems.
+//! - [`power`]: simultaneous power loss on all nodes.
+//! - [`failing_sync`]: makes a node's fdatasync fail.
+//! - [`wrong_clock`]: steps a node's wall clock.
+//! - [`disk_filler`]: fills a disk and frees it again.
+//! - [`damage`]: corrupts the files of a stopped node.
+//! - `orphans`: cleans up after killed harness processes.
+//! - [`capability`]: detects which of these features the machine supports.
+//! - [`tool`]: runs system programs.
+//! - [`artefacts`]: locates the binary and the guests.
 
 pub mod artefacts;
 pub mod bank;
+pub mod capability;
 pub mod cluster;
+mod cluster_cli;
 pub mod command_line;
-mod compiled;
+mod compile_cache;
 pub mod damage;
 pub mod delay;
+pub mod disk_filler;
+pub mod durable_calls;
+pub mod epoch_checker;
+pub mod external;
 pub mod failing_sync;
 pub mod fault;
-pub mod fullness;
 pub mod history;
 pub mod http;
 pub mod live;
 pub mod load;
-pub mod means;
 mod metrics;
 pub mod mount;
 pub mod name_server;
 pub mod namespaces;
 pub mod network;
-mod operated;
 pub mod options;
 mod orphans;
-pub mod outside;
 mod payments;
 pub mod power;
 pub mod process;
@@ -73,14 +75,12 @@ pub mod relay;
 pub mod shared;
 pub mod sites;
 pub mod small_disk;
-pub mod stored;
 pub mod sums;
 pub mod tool;
 pub mod wait;
-pub mod witness;
 pub mod wrong_clock;
 
-pub use cluster::{Cluster, Options};
-pub use http::{Http, Reply};
+pub use cluster::{Cluster, ClusterOptions};
+pub use epoch_checker::EpochChecker;
+pub use http::{HttpClient, Reply};
 pub use wait::until;
-pub use witness::Witness;

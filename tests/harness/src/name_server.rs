@@ -1,4 +1,4 @@
-//! A name server of the system, with names of a test's own.
+//! Runs the system's `dnsmasq` with records that a test defines.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::process::{Child, Command, Stdio};
@@ -10,18 +10,15 @@ use crate::tool::run;
 use crate::wait::until;
 
 const DNS_PORT: u16 = 53;
-/// How long it may take to answer.
+/// The time allowed for startup.
 const READY_MAX: Duration = Duration::from_secs(10);
 
-/// `dnsmasq` on one address, until dropped.
+/// A `dnsmasq` process on one address, which is killed on drop.
 pub struct NameServer(Child);
 
 impl NameServer {
-    /// Serves these records, as its flags name them: `--host-record=NAME,ADDRESS`.
-    ///
-    /// # Errors
-    /// If it is not there, or does not begin to serve.
-    pub fn start(at: Ipv4Addr, records: &[String]) -> Result<NameServer> {
+    /// Starts the server. `records` are `dnsmasq` flags, such as `--host-record=NAME,ADDRESS`.
+    pub fn start(address: Ipv4Addr, records: &[String]) -> Result<NameServer> {
         let mut command = Command::new("dnsmasq");
         command.args([
             "--keep-in-foreground",
@@ -30,27 +27,29 @@ impl NameServer {
             "--no-resolv",
             "--pid-file=",
         ]);
-        command.args(["--bind-interfaces", "--user=root", &format!("--listen-address={at}")]).args(records);
+        command
+            .args(["--bind-interfaces", "--user=root", &format!("--listen-address={address}")])
+            .args(records);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         let mut server = NameServer(child.context("`dnsmasq` cannot be started")?);
         until("the name server", READY_MAX, || {
             ensure!(server.0.try_wait()?.is_none(), "it has ended");
-            // Whoever can take its port is there before it.
-            ensure!(UdpSocket::bind((at, DNS_PORT)).is_err(), "it does not listen yet");
+            // If the port can still be bound, `dnsmasq` is not listening yet.
+            ensure!(UdpSocket::bind((address, DNS_PORT)).is_err(), "it does not listen yet");
             Ok(())
         })?;
         Ok(server)
     }
 
-    /// Whether the machine has one.
-    pub(crate) fn try_out() -> Result<()> {
+    /// Checks that `dnsmasq` is installed.
+    pub(crate) fn probe() -> Result<()> {
         run("dnsmasq", &["--version"]).map(drop)
     }
 }
 
 impl Drop for NameServer {
     fn drop(&mut self) {
-        // It has nothing to lose.
+        // It has no state to lose.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

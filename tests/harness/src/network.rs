@@ -1,4 +1,4 @@
-//! Addresses for nodes that no other test, and no other program, uses at the same time.
+//! Allocates node addresses that no other test or program is using.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
@@ -6,13 +6,13 @@ use anyhow::{Context, Result, bail};
 
 use crate::namespaces::Namespaces;
 
-/// The ports of a node by default.
+/// A node's default HTTP port. The peer and gossip ports follow it.
 const HTTP_PORT: u16 = 7080;
-/// On this port the first address of a network is held while the network is in use.
+/// A loopback network is reserved by binding this port on its first address.
 const RESERVE_PORT: u16 = 7079;
-/// How far apart the ports of two nodes on one address are.
+/// The distance between the ports of two nodes on the same address.
 const PORT_STEP: u16 = 10;
-/// How many networks or ports are tried before giving up.
+/// The number of networks or ports tried before giving up.
 const TRIES_MAX: u16 = 1000;
 
 /// The three addresses of a node.
@@ -39,61 +39,53 @@ impl Addresses {
     }
 }
 
-/// Where a cluster's nodes listen.
+/// The addressing scheme of a cluster's nodes.
 pub enum Network {
-    /// Each node has an address of its own in 127/8. Tests run side by side, and a port stays free for a restart.
-    Own {
+    /// Each node has its own address in 127/8. Tests can run in parallel, and a node's ports stay free across
+    /// a restart.
+    Loopback {
         /// The network `127.a.b.0`.
         base: [u8; 2],
-        /// Keeps others off this network.
+        /// Keeps other clusters off this network.
         _reserved: UdpSocket,
     },
-    /// All nodes share 127.0.0.1, from the default port on, as a person would start them.
+    /// All nodes share 127.0.0.1 and count up from the default port, as a user would start them.
     Localhost {
-        /// The first port not yet looked at.
+        /// The next port to try.
         next: u16,
     },
-    /// Each node is in a network namespace of its own, so that what it hears can be cut.
+    /// Each node has its own network namespace, so that its links can be cut.
     Namespaces(Namespaces),
 }
 
 impl Network {
-    /// Reserves a loopback network until dropped.
-    ///
-    /// # Errors
-    /// If all that were tried are in use.
-    pub fn own() -> Result<Self> {
+    /// Reserves a loopback network until the result is dropped.
+    pub fn loopback() -> Result<Self> {
         let start = std::process::id().wrapping_mul(0x9E37_79B9) >> 12;
         for attempt in 0..u32::from(TRIES_MAX) {
             let pick = start.wrapping_add(attempt).to_le_bytes();
-            // 127.0.x.x is where everything else is.
+            // Avoid 127.0.x.x, which other programs use.
             let base = [pick[0].max(1), pick[1]];
             let first = SocketAddr::from(([127, base[0], base[1], 1], RESERVE_PORT));
             if let Ok(reserved) = UdpSocket::bind(first) {
-                return Ok(Self::Own { base, _reserved: reserved });
+                return Ok(Self::Loopback { base, _reserved: reserved });
             }
         }
         bail!("no free loopback network was found")
     }
 
-    /// 127.0.0.1 from the default port on.
+    /// Uses 127.0.0.1, starting at the default port.
     pub fn localhost() -> Self {
         Self::Localhost { next: HTTP_PORT }
     }
 
-    /// Namespaces, one a node.
-    ///
-    /// # Errors
-    /// If the machine does not let us.
+    /// Creates a network with one namespace per node.
     pub fn namespaces() -> Result<Self> {
         Namespaces::new().map(Self::Namespaces)
     }
 
-    /// The namespaces, to cut and mend.
-    ///
-    /// # Errors
-    /// If the network is another one.
-    pub fn wires(&self) -> Result<&Namespaces> {
+    /// Returns the namespaces, for cutting and healing links. Fails for other kinds of network.
+    pub fn as_namespaces(&self) -> Result<&Namespaces> {
         match self {
             Self::Namespaces(namespaces) => Some(namespaces),
             _ => None,
@@ -101,25 +93,23 @@ impl Network {
         .context("only between namespaces can something be cut")
     }
 
-    /// What a node's command begins with.
+    /// Returns the prefix of a node's command line.
     pub fn launcher(&self, index: usize) -> Vec<String> {
-        self.wires().map(|wires| wires.launcher(index)).unwrap_or_default()
+        self.as_namespaces().map(|namespaces| namespaces.launcher(index)).unwrap_or_default()
     }
 
-    /// The flags that a node needs to listen here.
+    /// Returns the flags that a node needs to listen on this network.
     pub fn flags(&self) -> Vec<String> {
         let public = matches!(self, Self::Namespaces(_));
-        // Beyond loopback a node refuses to speak to clients without TLS; these clients are in the same machine.
+        // On a non-loopback address, a node rejects plain HTTP by default. These clients are on the same
+        // machine.
         public.then(|| "--insecure-http".to_owned()).into_iter().collect()
     }
 
-    /// Addresses for one more node, the `index`-th, counted from 0.
-    ///
-    /// # Errors
-    /// If there are none left.
+    /// Allocates the addresses for the node with this zero-based index.
     pub fn addresses(&mut self, index: usize) -> Result<Addresses> {
         match self {
-            Self::Own { base: [a, b], .. } => {
+            Self::Loopback { base: [a, b], .. } => {
                 let Ok(host) = u8::try_from(index + 1) else { bail!("at most 255 nodes in one network") };
                 Ok(Addresses::at(Ipv4Addr::new(127, *a, *b, host), HTTP_PORT))
             }
@@ -146,15 +136,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_networks_never_meet() {
-        let (mut one, mut other) = (Network::own().unwrap(), Network::own().unwrap());
+    fn loopback_networks_do_not_overlap() {
+        let (mut one, mut other) = (Network::loopback().unwrap(), Network::loopback().unwrap());
         let (one, other) = (one.addresses(0).unwrap(), other.addresses(0).unwrap());
         assert_ne!(one.http.ip(), other.http.ip());
         assert!(one.are_free() && other.are_free());
     }
 
     #[test]
-    fn a_port_in_use_is_passed_over() {
+    fn skips_port_in_use() {
         let mut network = Network::localhost();
         let first = network.addresses(0).unwrap();
         let _taken = TcpListener::bind(first.http).unwrap();

@@ -1,49 +1,42 @@
-//! How a cluster is made.
+//! Cluster configuration.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::mount::Disks;
+use crate::mount::DiskKind;
 use crate::network::Network;
 
-/// How a cluster is made.
-pub struct Options {
-    /// How many nodes.
+/// The configuration of a test cluster.
+pub struct ClusterOptions {
     pub nodes: usize,
-    /// How many shards.
     pub shards: u32,
-    /// How many replicas of each.
+    /// Replicas per shard.
     pub replicas: u32,
-    /// What the nodes keep their data on.
-    pub disks: Disks,
-    /// Where the nodes listen.
+    pub disks: DiskKind,
     pub network: Network,
-    /// The binary of every node; none, the one that is tested.
+    /// The binary for every node. `None` selects the binary under test.
     pub binary: Option<PathBuf>,
-    /// More flags for every node.
+    /// Extra flags for every node.
     pub flags: Vec<String>,
-    /// More flags for the node that makes the cluster.
-    pub first_flags: Vec<String>,
+    /// Extra flags for the node that bootstraps the cluster.
+    pub bootstrap_flags: Vec<String>,
     /// Called as each node starts.
     pub progress: Box<dyn Fn(&str)>,
 }
 
-impl Options {
-    /// Some nodes with few shards, on a network of their own.
-    ///
-    /// # Errors
-    /// If no network is free.
-    pub fn of(nodes: usize) -> Result<Self> {
+impl ClusterOptions {
+    /// Returns the options for `nodes` nodes with few shards, on their own loopback network.
+    pub fn new(nodes: usize) -> Result<Self> {
         Ok(Self {
             nodes,
             shards: 64,
             replicas: 3,
-            disks: Disks::default(),
-            network: Network::own()?,
+            disks: DiskKind::default(),
+            network: Network::loopback()?,
             binary: None,
             flags: Vec::new(),
-            first_flags: Vec::new(),
+            bootstrap_flags: Vec::new(),
             progress: Box::new(|_| {}),
         })
     }

@@ -1,57 +1,57 @@
-//! What a harness left that was killed before it could clean up: its things bear its process id.
+//! Cleans up after harness processes that were killed. The names of their resources contain their process ID.
 
 use std::fs;
 use std::path::Path;
 
 use crate::tool::run;
 
-/// Begins the names of directories that clusters live in.
-const DIRECTORY: &str = "shardloom-";
-/// Begins the names of namespaces and bridges: an interface's name has at most 15 bytes.
-const INTERFACE: &str = "sl";
+/// The prefix of cluster directory names.
+const DIRECTORY_PREFIX: &str = "shardloom-";
+/// The prefix of namespace and bridge names. It is short because an interface name has at most 15 bytes.
+const INTERFACE_PREFIX: &str = "sl";
 
-/// Where a namespace's own files in place of the machine's `/etc` are, by its name.
+/// The directory of per-namespace overrides of `/etc`, with one subdirectory per namespace.
 pub(crate) const NAMESPACE_ETC: &str = "/etc/netns";
 
-/// How the names of this process's directories begin.
+/// Returns the prefix of this process's directory names.
 pub(crate) fn prefix() -> String {
-    format!("{DIRECTORY}{}-", std::process::id())
+    format!("{DIRECTORY_PREFIX}{}-", std::process::id())
 }
 
-/// The name of the `count`-th network of this process.
+/// Returns the name of this process's `count`-th network.
 pub(crate) fn network(count: u32) -> String {
-    format!("{INTERFACE}{}-{count}", std::process::id())
+    format!("{INTERFACE_PREFIX}{}-{count}", std::process::id())
 }
 
-/// Unmounts the file systems of processes that are no more.
+/// Unmounts the file systems of dead processes.
 pub(crate) fn sweep_mounts() {
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     for at in mounts.lines().filter_map(|line| line.split_whitespace().nth(1)) {
-        if at.split('/').any(|name| is_orphan(name, DIRECTORY)) {
-            // There is nobody to tell if it stays.
+        if at.split('/').any(|name| is_orphan(name, DIRECTORY_PREFIX)) {
+            // Best effort.
             let _ = run("umount", &["-l", at]);
         }
     }
 }
 
-/// Removes the namespaces and bridges of processes that are no more.
+/// Removes the namespaces and bridges of dead processes.
 pub(crate) fn sweep_networks() {
-    let listed = |words: &[&str]| run("ip", words).unwrap_or_default();
+    let listed = |args: &[&str]| run("ip", args).unwrap_or_default();
     for line in listed(&["netns", "list"]).lines() {
-        if let Some(name) = line.split_whitespace().next().filter(|name| is_orphan(name, INTERFACE)) {
+        if let Some(name) = line.split_whitespace().next().filter(|name| is_orphan(name, INTERFACE_PREFIX)) {
             let _ = run("ip", &["netns", "delete", name]);
             let _ = fs::remove_dir_all(Path::new(NAMESPACE_ETC).join(name));
         }
     }
     for line in listed(&["-o", "link", "show", "type", "bridge"]).lines() {
         let name = line.split(':').nth(1).map(str::trim);
-        if let Some(name) = name.filter(|name| is_orphan(name, INTERFACE)) {
+        if let Some(name) = name.filter(|name| is_orphan(name, INTERFACE_PREFIX)) {
             let _ = run("ip", &["link", "delete", name]);
         }
     }
 }
 
-/// Whether a name is one of ours, of a process that is no more.
+/// Returns whether `name` belongs to a harness process that has exited.
 fn is_orphan(name: &str, prefix: &str) -> bool {
     let pid = name.strip_prefix(prefix).and_then(|rest| rest.split_once('-')).map(|(pid, _)| pid);
     let pid: Option<u32> = pid.and_then(|pid| pid.parse().ok());
@@ -63,12 +63,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_processes_that_ended_are_orphans() {
-        // No process has a number that high.
-        assert!(is_orphan("sl4194999-0n1", INTERFACE) && is_orphan("shardloom-4194999-abc", DIRECTORY));
-        assert!(!is_orphan(&network(0), INTERFACE) && !is_orphan(&prefix(), DIRECTORY));
+    fn only_dead_processes_leave_orphans() {
+        // This exceeds the highest possible process ID.
+        assert!(
+            is_orphan("sl4194999-0n1", INTERFACE_PREFIX)
+                && is_orphan("shardloom-4194999-abc", DIRECTORY_PREFIX)
+        );
+        assert!(!is_orphan(&network(0), INTERFACE_PREFIX) && !is_orphan(&prefix(), DIRECTORY_PREFIX));
         for name in ["slow-1", "docker0", "sl12", "shardloom-abc"] {
-            assert!(!is_orphan(name, INTERFACE) && !is_orphan(name, DIRECTORY), "{name}");
+            assert!(!is_orphan(name, INTERFACE_PREFIX) && !is_orphan(name, DIRECTORY_PREFIX), "{name}");
         }
     }
 }

@@ -1,56 +1,56 @@
-//! Payments between accounts as a careless client makes them: without idempotency keys, and each only once. What is
-//! taken from one account goes to another by a message, so in the end all add up to nothing.
+//! The expected results of payments that are sent only once, without idempotency keys. A message carries each
+//! amount from one account to another, so the balances must sum to zero in the end.
 
 use anyhow::{Result, ensure};
 
-use crate::shared::attempt::End;
+use crate::shared::attempt::AttemptOutcome;
 
-/// So few that payments for one account meet each other.
+/// Few enough that payments to one account contend with each other.
 pub(crate) const ACCOUNTS: usize = 12;
 
-/// What each account may hold, by what clients were told.
+/// The possible balances of each account, given the replies that clients received.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Books {
-    /// The least and the most.
+pub(crate) struct BalanceRanges {
+    /// The minimum and maximum of each account.
     balances: [(i64, i64); ACCOUNTS],
-    /// Payments that were answered.
-    pub(crate) answered: u64,
+    /// The number of acknowledged payments.
+    pub(crate) acknowledged: u64,
 }
 
-impl Books {
-    /// Notes how a payment of 1 has ended.
-    pub(crate) fn note(&mut self, (from, to): (usize, usize), end: &End) {
-        let (least, most) = match end {
-            End::Answered(reply) if reply.status == 200 => (1, 1),
-            End::Unknown(_) => (0, 1),
-            End::Answered(_) | End::NotExecuted(_) => (0, 0),
+impl BalanceRanges {
+    /// Records the outcome of a payment of 1.
+    pub(crate) fn record(&mut self, (from, to): (usize, usize), outcome: &AttemptOutcome) {
+        let (min, max) = match outcome {
+            AttemptOutcome::Answered(reply) if reply.status == 200 => (1, 1),
+            AttemptOutcome::Unknown(_) => (0, 1),
+            AttemptOutcome::Answered(_) | AttemptOutcome::NotExecuted(_) => (0, 0),
         };
-        self.answered += least as u64;
-        self.add(from, (-most, -least));
-        self.add(to, (least, most));
+        self.acknowledged += min as u64;
+        self.add(from, (-max, -min));
+        self.add(to, (min, max));
     }
 
-    /// Adds those of another client.
-    pub(crate) fn join(&mut self, other: &Books) {
-        self.answered += other.answered;
+    /// Adds another client's payments.
+    pub(crate) fn merge(&mut self, other: &BalanceRanges) {
+        self.acknowledged += other.acknowledged;
         (0..ACCOUNTS).for_each(|account| self.add(account, other.balances[account]));
     }
 
-    /// Whether the accounts hold this, once all messages are carried out.
-    pub(crate) fn agree(&self, balances: &[i64]) -> Result<()> {
-        for (account, (balance, (least, most))) in balances.iter().zip(self.balances).enumerate() {
+    /// Checks the final balances, after all messages have been delivered.
+    pub(crate) fn check_balances(&self, balances: &[i64]) -> Result<()> {
+        for (account, (balance, (min, max))) in balances.iter().zip(self.balances).enumerate() {
             ensure!(
-                (least..=most).contains(balance),
-                "account {account} holds {balance}, and not {least} to {most}"
+                (min..=max).contains(balance),
+                "account {account} holds {balance}, and not {min} to {max}"
             );
         }
         ensure!(balances.iter().sum::<i64>() == 0, "a payment is lost, or has come twice: {balances:?}");
         Ok(())
     }
 
-    fn add(&mut self, account: usize, (least, most): (i64, i64)) {
-        self.balances[account].0 += least;
-        self.balances[account].1 += most;
+    fn add(&mut self, account: usize, (min, max): (i64, i64)) {
+        self.balances[account].0 += min;
+        self.balances[account].1 += max;
     }
 }
 
@@ -59,12 +59,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payment_without_an_answer_is_made_whole_or_not_at_all() {
-        let mut books = Books::default();
-        books.note((0, 1), &End::Unknown(String::new()));
-        books.note((0, 1), &End::NotExecuted(String::new()));
-        let agrees =
-            [[0, 0], [-1, 1], [-1, 0], [0, 1], [-2, 2]].map(|balances| books.agree(&balances).is_ok());
+    fn unknown_payment_is_atomic() {
+        let mut ranges = BalanceRanges::default();
+        ranges.record((0, 1), &AttemptOutcome::Unknown(String::new()));
+        ranges.record((0, 1), &AttemptOutcome::NotExecuted(String::new()));
+        let agrees = [[0, 0], [-1, 1], [-1, 0], [0, 1], [-2, 2]]
+            .map(|balances| ranges.check_balances(&balances).is_ok());
         assert_eq!(agrees, [true, true, false, false, false]);
     }
 }

@@ -1,8 +1,9 @@
-//! All nodes of a cluster lose their power at one instant: what was on its way to the disk is lost.
+//! Simulates a simultaneous power loss on all nodes, which loses all unsynced writes.
 //!
-//! Each node's data lies on a file system in an image. The processes are halted together, and from then on the images take no write; then
-//! they are copied, with nothing brought to them first. What a process wrote and did not sync is in the memory of the kernel and not in the
-//! image. The processes end, the copies take the place of the images, and what a node finds on its disk is what a disk without power keeps.
+//! Each node's data is on a file system image. The processes are paused together, and the images are made
+//! immutable and copied without a sync. Unsynced writes are then in the kernel's page cache but not in the
+//! copies. Finally the processes are killed and the copies replace the images, so each node finds what a disk
+//! would retain after a power loss.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,101 +12,99 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::cluster::Cluster;
-use crate::mount::{Mount, image_of};
+use crate::mount::{Mount, image_path};
 use crate::tool::run;
 use crate::wait::until;
 
-/// How long a process may take until each of its threads has halted: as long as an fdatasync that is under way.
+/// The time allowed for all threads of a process to stop. An fdatasync in progress must finish first.
 const HALT_MAX: Duration = Duration::from_secs(30);
-/// How often an image is copied that changes while it is copied.
+/// The maximum number of attempts to copy an image that keeps changing.
 const COPIES_MAX: usize = 10;
-/// A file that nobody syncs.
+/// A marker file that is never synced.
 const UNSYNCED: &str = "unsynced";
-/// What is in it.
-const WORDS: &str = "Who reads this after the cut has read what no disk was told to keep.";
+const UNSYNCED_CONTENTS: &str = "Who reads this after the cut has read what no disk was told to keep.";
 
-/// Cuts the power of all nodes; [`Cluster::restart`] starts each from what its disk has kept.
+/// Cuts the power of all nodes. [`Cluster::restart`] then starts each from the data that its disk retained.
 ///
-/// # Errors
-/// If the nodes' data is on no images, a step fails, or the cut was none: what nobody synced was kept.
+/// The nodes must use [`DiskKind::Images`](crate::mount::Disks::Images). Fails if the unsynced marker file
+/// survives, because the cut then had no effect.
 pub fn cut(cluster: &mut Cluster) -> Result<()> {
     let nodes: Vec<usize> = (0..cluster.size()).collect();
-    nodes.iter().try_for_each(|index| fs::write(cluster.node(*index).data().join(UNSYNCED), WORDS))?;
-    nodes.iter().try_for_each(|index| cluster.stop(*index))?;
-    let images: Vec<PathBuf> = nodes.iter().map(|index| image_of(&cluster.node(*index).data())).collect();
-    let dead: Vec<Dead> = images.into_iter().map(Dead::new).collect::<Result<_>>()?;
+    nodes.iter().try_for_each(|index| {
+        fs::write(cluster.node(*index).data_directory().join(UNSYNCED), UNSYNCED_CONTENTS)
+    })?;
+    nodes.iter().try_for_each(|index| cluster.pause(*index))?;
+    let images: Vec<PathBuf> =
+        nodes.iter().map(|index| image_path(&cluster.node(*index).data_directory())).collect();
+    let frozen: Vec<FrozenImage> = images.into_iter().map(FrozenImage::new).collect::<Result<_>>()?;
     for index in &nodes {
         let pid = cluster.node(*index).pid().context("it does not run")?;
-        until("every thread halted", HALT_MAX, || is_halted(pid))?;
+        until("every thread halted", HALT_MAX, || check_stopped(pid))?;
     }
     for index in &nodes {
-        let image = image_of(&cluster.node(*index).data());
+        let image = image_path(&cluster.node(*index).data_directory());
         copy(&image, &image.with_extension("cut")).with_context(|| format!("the image of node {index}"))?;
     }
     nodes.iter().try_for_each(|index| cluster.kill(*index))?;
-    for (index, dead) in nodes.iter().zip(dead) {
-        let data = cluster.node(*index).data();
-        let image = image_of(&data);
+    for (index, frozen) in nodes.iter().zip(frozen) {
+        let data = cluster.node(*index).data_directory();
+        let image = image_path(&data);
         let mount = cluster.mount_mut(*index).take().context("its data is on no image")?;
         mount.unmount()?;
-        drop(dead);
+        drop(frozen);
         fs::rename(image.with_extension("cut"), &image)?;
         *cluster.mount_mut(*index) = Some(Mount::image(&image, &data)?);
-        let kept = fs::read_to_string(data.join(UNSYNCED)).is_ok_and(|text| text == WORDS);
-        ensure!(!kept, "the image of node {index} holds what nobody synced: no power was cut");
+        let survived = fs::read_to_string(data.join(UNSYNCED)).is_ok_and(|text| text == UNSYNCED_CONTENTS);
+        ensure!(!survived, "the image of node {index} holds what nobody synced: no power was cut");
     }
     Ok(())
 }
 
-/// An image that takes no more writes, whoever holds it open: the kernel would go on to write to it what is old enough.
-struct Dead {
+/// An image that rejects writes, even through open handles. Otherwise the kernel would keep writing back old
+/// dirty pages.
+struct FrozenImage {
     image: PathBuf,
 }
 
-impl Dead {
+impl FrozenImage {
     fn new(image: PathBuf) -> Result<Self> {
         run("chattr", &["+i", &image.to_string_lossy()])?;
         Ok(Self { image })
     }
 }
 
-impl Drop for Dead {
+impl Drop for FrozenImage {
     fn drop(&mut self) {
-        // What cannot be undone here shows when the image is to be removed.
+        // A failure here surfaces when the image is removed.
         let _ = run("chattr", &["-i", &self.image.to_string_lossy()]);
     }
 }
 
-/// Whether an image can be kept from taking writes.
-///
-/// # Errors
-/// If not.
-pub(crate) fn try_out(image: &Path) -> Result<()> {
-    Dead::new(image.to_owned()).map(drop)
+/// Checks that an image can be made immutable.
+pub(crate) fn probe(image: &Path) -> Result<()> {
+    FrozenImage::new(image.to_owned()).map(drop)
 }
 
-/// Brings everything that was written so far to the images, as a while without a cut would: what is lost after that was written since.
-///
-/// # Errors
-/// If a file system cannot be told.
-pub fn settle(cluster: &Cluster) -> Result<()> {
-    let settle = |data: PathBuf| run("sync", &["--file-system", &data.to_string_lossy()]).map(drop);
-    cluster.data_directories().into_iter().try_for_each(settle)
+/// Syncs all writes so far to the images, as background writeback eventually would. A later cut loses only
+/// newer writes.
+pub fn sync_all(cluster: &Cluster) -> Result<()> {
+    let sync = |data: PathBuf| run("sync", &["--file-system", &data.to_string_lossy()]).map(drop);
+    cluster.data_directories().into_iter().try_for_each(sync)
 }
 
-/// Whether each thread of a process has halted: then none of its system calls is under way.
-fn is_halted(pid: u32) -> Result<()> {
+/// Checks that every thread of a process has stopped, so that no system call is in progress.
+fn check_stopped(pid: u32) -> Result<()> {
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         let stat = fs::read_to_string(task?.path().join("stat"))?;
-        // The state follows the name, which is in brackets and may hold anything.
+        // The state follows the name, which is in parentheses and may contain any character.
         let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
         ensure!(state == Some('T'), "a thread of process {pid} is in state {state:?}");
     }
     Ok(())
 }
 
-/// Copies an image as it was at one instant: a copy that equals the original once it is made does, at the end of the copying, since
-/// nothing has changed between the two looks at each of its blocks.
+/// Takes a consistent copy of an image. If the copy equals the original afterwards, no block changed between
+/// the two reads, so it is a snapshot as of the end of the copying.
 fn copy(image: &Path, to: &Path) -> Result<()> {
     let (from, to) = (image.to_string_lossy(), to.to_string_lossy());
     for _ in 0..COPIES_MAX {

@@ -9,83 +9,76 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::network::Addresses;
-use crate::wait::{Hopeless, until};
-use crate::{artefacts, compiled};
+use crate::wait::{FatalError, until};
+use crate::{artefacts, compile_cache};
 
-/// How many bytes of a log are shown when a test fails.
-const LOG_SHOWN: usize = 6_000;
+/// The number of log bytes printed when a test fails.
+const LOG_TAIL_BYTES: usize = 6_000;
 
-/// A node that can be started, killed, stopped and started again on the same data.
-pub struct Process {
-    /// Its number in the cluster, from 0.
+/// A node process that can be started, killed, paused, and restarted on the same data.
+pub struct NodeProcess {
+    /// The zero-based index in the cluster.
     pub index: usize,
-    /// Where it listens.
     pub addresses: Addresses,
-    /// What its command begins with; empty, the binary itself.
+    /// The prefix of the command line. If empty, the binary is run directly.
     pub launcher: Vec<String>,
-    /// Variables for its process, from the next start on.
+    /// Environment variables, which take effect at the next start.
     pub environment: Vec<(String, String)>,
-    /// The binary that is started, from the next start on; none, the one that is tested.
+    /// The binary for the next start. `None` selects the binary under test.
     pub binary: Option<PathBuf>,
     directory: PathBuf,
     child: Option<Child>,
 }
 
-impl Process {
-    /// A node that is not running yet.
+impl NodeProcess {
+    /// Creates a node without starting it.
     pub fn new(index: usize, addresses: Addresses, directory: &Path) -> Self {
         let (launcher, environment) = (Vec::new(), Vec::new());
         let directory = directory.to_owned();
         Self { index, addresses, launcher, environment, binary: None, directory, child: None }
     }
 
-    /// Its data directory.
-    pub fn data(&self) -> PathBuf {
+    pub fn data_directory(&self) -> PathBuf {
         self.directory.join(format!("node-{}", self.index + 1))
     }
 
-    /// Where its log lines go.
-    pub fn log(&self) -> PathBuf {
+    pub fn log_path(&self) -> PathBuf {
         self.directory.join(format!("node-{}.log", self.index + 1))
     }
 
-    /// Whether its process was started and not yet ended by us.
+    /// Returns whether the process was started, and the harness has not killed it or waited for it since.
     pub fn is_started(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Whether its process runs: not one that has ended by itself.
-    pub fn runs(&self) -> bool {
+    /// Returns whether the process is alive. This is false if it has exited on its own.
+    pub fn is_running(&self) -> bool {
         let state = |pid| fs::read_to_string(format!("/proc/{pid}/stat"));
         let stat = self.pid().and_then(|pid| state(pid).ok());
-        // What stands behind the name is the state; a name may hold anything.
+        // The state follows the name, which may contain any character.
         stat.is_some_and(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z')))
     }
 
-    /// The process id.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// Starts the node with its addresses and these flags.
-    ///
-    /// # Errors
-    /// If it runs already, or the binary cannot be started.
+    /// Starts the node with its addresses and `flags`. Fails if it is already running.
     pub fn start(&mut self, flags: &[String]) -> Result<()> {
         if self.child.is_some() {
             bail!("node {} runs already", self.index);
         }
-        let log = OpenOptions::new().create(true).append(true).open(self.log())?;
+        let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let binary = self.binary.clone().map_or_else(artefacts::binary, Ok)?;
         let mut command = match self.launcher.split_first() {
-            Some((program, words)) => {
+            Some((program, args)) => {
                 let mut command = Command::new(program);
-                command.args(words).arg(binary);
+                command.args(args).arg(binary);
                 command
             }
             None => Command::new(binary),
         };
-        command.arg("node").arg("--data").arg(self.data());
+        command.arg("node").arg("--data").arg(self.data_directory());
         command.args(["--http", &self.addresses.http.to_string()]);
         command.args(["--peer", &self.addresses.peer.to_string()]);
         command.args(["--gossip", &self.addresses.gossip.to_string()]);
@@ -97,10 +90,7 @@ impl Process {
         Ok(())
     }
 
-    /// Ends the process at once, as a power cut would (but the kernel keeps what was written).
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Kills the process with SIGKILL. Unlike in a power loss, the kernel retains unsynced writes.
     pub fn kill(&mut self) -> Result<()> {
         let mut child = self.child.take().context("it does not run")?;
         child.kill()?;
@@ -108,60 +98,45 @@ impl Process {
         Ok(())
     }
 
-    /// Halts the process without ending it.
-    ///
-    /// # Errors
-    /// If it does not run.
-    pub fn stop(&self) -> Result<()> {
+    /// Pauses the process with SIGSTOP.
+    pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets a halted process go on.
-    ///
-    /// # Errors
-    /// If it does not run.
-    pub fn cont(&self) -> Result<()> {
+    /// Resumes a paused process with SIGCONT.
+    pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// Tells the process to end, and waits until it has.
-    ///
-    /// # Errors
-    /// If it does not end in time.
-    pub fn terminate(&mut self, within: Duration) -> Result<ExitStatus> {
+    /// Sends SIGTERM and waits for the process to exit.
+    pub fn terminate(&mut self, timeout: Duration) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
-        self.ended(within)
+        self.wait_for_exit(timeout)
     }
 
-    /// Waits until the process has ended by itself.
-    ///
-    /// # Errors
-    /// If it does not end in time.
-    pub fn ended(&mut self, within: Duration) -> Result<ExitStatus> {
+    /// Waits for the process to exit on its own.
+    pub fn wait_for_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
         let child = self.child.as_mut().context("it does not run")?;
         let what = format!("the end of node {}", self.index);
-        let status = until(&what, within, || child.try_wait()?.context("it still runs"))?;
+        let status = until(&what, timeout, || child.try_wait()?.context("it still runs"))?;
         self.child = None;
         Ok(status)
     }
 
-    /// Whether the process still runs, or has ended by itself.
-    ///
-    /// # Errors
-    /// One that is [`Hopeless`], if it has ended.
-    pub fn check(&mut self) -> Result<()> {
+    /// Fails with [`FatalError`] if the process has exited on its own.
+    pub fn check_alive(&mut self) -> Result<()> {
         if let Some(child) = &mut self.child
             && let Some(status) = child.try_wait()?
         {
-            return Err(Hopeless(format!("node {} ended by itself: {status}", self.index)).into());
+            return Err(FatalError(format!("node {} ended by itself: {status}", self.index)).into());
         }
         Ok(())
     }
 
-    /// The end of its log.
+    /// Returns the end of the node's log.
     pub fn log_tail(&self) -> String {
-        let text = std::fs::read(self.log()).unwrap_or_default();
-        let from = text.len().saturating_sub(LOG_SHOWN);
+        let text = std::fs::read(self.log_path()).unwrap_or_default();
+        let from = text.len().saturating_sub(LOG_TAIL_BYTES);
         String::from_utf8_lossy(&text[from..]).into_owned()
     }
 
@@ -172,18 +147,18 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Nothing is left to do about a process that cannot be killed.
+            // Nothing can be done about a process that cannot be killed.
             let _ = child.kill();
             let _ = child.wait();
         }
-        compiled::keep(&self.data());
+        compile_cache::store(&self.data_directory());
     }
 }
 
-/// Keeps the user's own settings and credentials out of a command, and its out of the user's.
+/// Isolates a command from the user's settings and credentials, in both directions.
 pub fn clean_environment(command: &mut Command, directory: &Path) {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();

@@ -1,4 +1,4 @@
-//! Bytes on a socket, for requests that no proper client sends.
+//! Raw socket I/O, for requests that a well-behaved client would not send.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -6,35 +6,32 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// The most bytes of an answer that are read.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+/// The maximum number of response bytes read.
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
 
-/// What came back.
+/// The response to a raw request.
 #[derive(Debug)]
 pub struct RawReply {
-    /// The status of the answer's first line, if it was HTTP.
+    /// The status code, if the response is HTTP.
     pub status: Option<u16>,
     /// Everything that was read.
     pub text: String,
-    /// How many bytes of the body were sent before the node had enough.
+    /// The number of body bytes sent before the node responded or closed the connection.
     pub body_bytes_sent: u64,
 }
 
-/// Sends a head, then zeros as its body, until all are sent or the node answers or hangs up.
-///
-/// # Errors
-/// If the node cannot be reached.
-pub fn send(address: SocketAddr, head: &[u8], body_bytes: u64, within: Duration) -> Result<RawReply> {
-    let mut stream = TcpStream::connect_timeout(&address, within).context("no connection")?;
-    stream.set_write_timeout(Some(within))?;
-    stream.set_read_timeout(Some(within))?;
+/// Sends a request head and a body of zeros. Stops early if the node responds or closes the connection.
+pub fn send(address: SocketAddr, head: &[u8], body_bytes: u64, timeout: Duration) -> Result<RawReply> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout).context("no connection")?;
+    stream.set_write_timeout(Some(timeout))?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(head)?;
 
     let chunk = [b'0'; 16 * 1024];
     let mut sent = 0;
     while sent < body_bytes {
         let size = chunk.len().min(usize::try_from(body_bytes - sent).unwrap_or(usize::MAX));
-        // A node that has said no may close while we still write: then its answer is there to read.
+        // A node that rejects the request may close the connection mid-write. Its response can still be read.
         if stream.write_all(&chunk[..size]).is_err() {
             break;
         }
@@ -46,28 +43,28 @@ pub fn send(address: SocketAddr, head: &[u8], body_bytes: u64, within: Duration)
             break;
         }
     }
-    let mut answer = Vec::new();
-    let mut limited = (&mut stream).take(ANSWER_BYTES_MAX);
+    let mut response = Vec::new();
+    let mut limited = (&mut stream).take(RESPONSE_BYTES_MAX);
     let mut buffer = [0; 4096];
-    // The connection may stay open after the answer: a pause is an end too.
+    // The connection may stay open after the response, so a read timeout also ends the loop.
     while let Ok(count) = limited.read(&mut buffer) {
         if count == 0 {
             break;
         }
-        answer.extend_from_slice(&buffer[..count]);
-        if complete(&answer) {
+        response.extend_from_slice(&buffer[..count]);
+        if is_complete(&response) {
             break;
         }
     }
-    let text = String::from_utf8_lossy(&answer).into_owned();
+    let text = String::from_utf8_lossy(&response).into_owned();
     let status =
         text.strip_prefix("HTTP/1.").and_then(|rest| rest.get(2..5)).and_then(|code| code.parse().ok());
     Ok(RawReply { status, text, body_bytes_sent: sent })
 }
 
-/// Whether an answer with a content length is all there.
-fn complete(answer: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(answer);
+/// Returns whether a response with a content length has been fully received.
+fn is_complete(response: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(response);
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
     let length = head.lines().filter_map(|line| line.split_once(':')).find_map(|(name, value)| {
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok()).flatten()
@@ -75,11 +72,8 @@ fn complete(answer: &[u8]) -> bool {
     length.is_some_and(|length| body.len() >= length)
 }
 
-/// Sends datagrams of noise to a UDP port.
-///
-/// # Errors
-/// If they cannot be sent.
-pub fn noise(address: SocketAddr, datagrams: u32) -> Result<()> {
+/// Sends datagrams of random bytes to a UDP port.
+pub fn send_noise(address: SocketAddr, datagrams: u32) -> Result<()> {
     let socket = UdpSocket::bind((address.ip(), 0))?;
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     for count in 0..datagrams {

@@ -1,5 +1,5 @@
-//! A relay before the peers' port of a node: what the node answers to one of its peers can be lost on the
-//! way, while all that the peer sends arrives, and everybody else hears the node as ever.
+//! A UDP relay in front of a node's peer port. It can drop the node's packets to one peer, while that peer's
+//! packets still arrive and other peers are unaffected.
 //!
 //! ```text
 //! peers ── the node's address ── relay ── another port ── the node
@@ -8,7 +8,7 @@
 //! The relay can also hold back the packets from or to one peer, and deliver them later in order. It can
 //! limit the bandwidth towards the node.
 //!
-//! It needs nothing of the machine but ports.
+//! It needs only free ports, and no special privileges.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -20,15 +20,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::{Cluster, END_MAX};
+use crate::cluster::{Cluster, EXIT_MAX};
 
-/// The longest datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 << 10;
-/// How often a thread looks whether it is to end.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// How far the node's own port is from the one that its peers know: between the ports of two nodes on one
-/// address.
-const PORT_STEP: u16 = 5;
+/// How often a thread checks for shutdown.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The offset of the node's real port from its advertised port. It falls between the ports of two nodes on
+/// the same address.
+const PORT_OFFSET: u16 = 5;
 /// Packets held per peer and direction; further ones are dropped. QUIC's congestion window is far smaller.
 const HELD_PACKETS_MAX: usize = 16_384;
 /// Held packets are delivered in bursts with a pause between them, to fit the receiver's socket buffer.
@@ -54,54 +53,52 @@ struct HeldPacket {
 /// A queue for each peer and direction that is being held.
 type HoldQueues = BTreeMap<(IpAddr, Direction), Vec<HeldPacket>>;
 
-/// A relay before one node, until dropped.
+/// A relay in front of one node, which stops on drop.
 pub struct Relay {
-    shared: Arc<Shared>,
-    front: Option<JoinHandle<()>>,
+    shared: Arc<RelayState>,
+    thread: Option<JoinHandle<()>>,
 }
 
-struct Shared {
-    front: Arc<UdpSocket>,
+struct RelayState {
+    socket: Arc<UdpSocket>,
     node: SocketAddr,
-    /// Who hears nothing of the node.
-    deaf: Mutex<Option<IpAddr>>,
+    /// The peer to which the node's packets are dropped.
+    blocked_peer: Mutex<Option<IpAddr>>,
     lost: AtomicU64,
     held: Mutex<HoldQueues>,
     /// Inbound bytes per second, or 0 for no limit.
     rate: AtomicU64,
-    over: AtomicBool,
+    stop: AtomicBool,
 }
 
 impl Relay {
-    /// Starts a node again behind a relay at the address that its peers know.
-    ///
-    /// # Errors
-    /// If the node does not end or start, or a port is taken.
-    pub fn before(cluster: &mut Cluster, node: usize) -> Result<Relay> {
-        cluster.node_mut(node).terminate(END_MAX)?;
+    /// Restarts a node behind a relay that listens on the node's advertised address.
+    pub fn install(cluster: &mut Cluster, node: usize) -> Result<Relay> {
+        cluster.node_mut(node).terminate(EXIT_MAX)?;
         let process = cluster.node_mut(node);
-        let known = process.addresses.peer;
-        process.addresses.peer.set_port(known.port() + PORT_STEP);
-        process.environment.push(("SHARDLOOM_ADVERTISE_PEER".to_owned(), known.to_string()));
-        let relay = Relay::start(known, process.addresses.peer)?;
+        let advertised = process.addresses.peer;
+        process.addresses.peer.set_port(advertised.port() + PORT_OFFSET);
+        process.environment.push(("SHARDLOOM_ADVERTISE_PEER".to_owned(), advertised.to_string()));
+        let relay = Relay::start(advertised, process.addresses.peer)?;
         cluster.restart(node)?;
         Ok(relay)
     }
 
-    fn start(known: SocketAddr, node: SocketAddr) -> Result<Relay> {
-        let front = UdpSocket::bind(known).with_context(|| format!("the relay at {known}"))?;
-        front.set_read_timeout(Some(LOOK_EVERY))?;
-        let (deaf, lost, over) = (Mutex::default(), AtomicU64::new(0), AtomicBool::new(false));
+    fn start(advertised: SocketAddr, node: SocketAddr) -> Result<Relay> {
+        let socket = UdpSocket::bind(advertised).with_context(|| format!("the relay at {advertised}"))?;
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        let (blocked_peer, lost, stop) = (Mutex::default(), AtomicU64::new(0), AtomicBool::new(false));
         let (held, rate) = (Mutex::default(), AtomicU64::new(0));
-        let shared = Arc::new(Shared { front: Arc::new(front), node, deaf, lost, held, rate, over });
-        let there = Arc::clone(&shared);
-        Ok(Relay { shared, front: Some(thread::spawn(move || there.pass_on())) })
+        let shared =
+            Arc::new(RelayState { socket: Arc::new(socket), node, blocked_peer, lost, held, rate, stop });
+        let state = Arc::clone(&shared);
+        Ok(Relay { shared, thread: Some(thread::spawn(move || state.forward())) })
     }
 
-    /// From now on this peer hears no answer of the node.
-    pub fn lose_answers_to(&self, peer: IpAddr) {
+    /// Drops all further packets from the node to `peer`.
+    pub fn drop_packets_to(&self, peer: IpAddr) {
         self.shared.lost.store(0, Ordering::Relaxed);
-        *self.shared.deaf() = Some(peer);
+        *self.shared.blocked_peer() = Some(peer);
     }
 
     /// Limits the traffic from all peers to the node. Packets that overflow the socket buffer are lost.
@@ -129,12 +126,9 @@ impl Relay {
         }
     }
 
-    /// Everybody hears the node again.
-    ///
-    /// # Errors
-    /// If nothing was lost.
-    pub fn mend(&self) -> Result<()> {
-        *self.shared.deaf() = None;
+    /// Stops dropping packets. Fails if none were dropped.
+    pub fn heal(&self) -> Result<()> {
+        *self.shared.blocked_peer() = None;
         ensure!(self.shared.lost.load(Ordering::Relaxed) > 0, "no answer was lost");
         Ok(())
     }
@@ -154,16 +148,16 @@ fn deliver(packets: &[HeldPacket]) -> usize {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.shared.over.store(true, Ordering::Release);
-        if let Some(front) = self.front.take() {
-            let _ = front.join();
+        self.shared.stop.store(true, Ordering::Release);
+        if let Some(handle) = self.thread.take() {
+            let _ = handle.join();
         }
     }
 }
 
-impl Shared {
-    fn deaf(&self) -> std::sync::MutexGuard<'_, Option<IpAddr>> {
-        self.deaf.lock().unwrap_or_else(PoisonError::into_inner)
+impl RelayState {
+    fn blocked_peer(&self) -> std::sync::MutexGuard<'_, Option<IpAddr>> {
+        self.blocked_peer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn held(&self) -> std::sync::MutexGuard<'_, HoldQueues> {
@@ -185,46 +179,47 @@ impl Shared {
         let _ = socket.send_to(bytes, to);
     }
 
-    /// Passes on what peers send: each by a port of its own, so that the answers find back.
-    fn pass_on(self: Arc<Self>) {
+    /// Forwards the peers' packets to the node. Each peer gets its own source port, so that replies can be
+    /// routed back.
+    fn forward(self: Arc<Self>) {
         let mut peers: BTreeMap<SocketAddr, (Arc<UdpSocket>, JoinHandle<()>)> = BTreeMap::new();
         let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
-        while !self.over.load(Ordering::Acquire) {
-            let Ok((bytes, peer)) = self.front.recv_from(&mut datagram) else { continue };
+        while !self.stop.load(Ordering::Acquire) {
+            let Ok((bytes, peer)) = self.socket.recv_from(&mut datagram) else { continue };
             if let Some(nanos) = (bytes as u64 * 1_000_000_000).checked_div(self.rate.load(Ordering::Relaxed))
             {
                 thread::sleep(Duration::from_nanos(nanos));
             }
-            // What finds no way is lost, as on any network.
-            let (way, _) = match peers.entry(peer) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => match self.way_back(peer) {
+            // If no socket can be opened, the packet is dropped, as on any network.
+            let (upstream, _) = match peers.entry(peer) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(new) => match self.open_upstream(peer) {
                     Ok(back) => new.insert(back),
                     Err(_) => continue,
                 },
             };
-            self.send_or_hold((peer.ip(), Direction::Inbound), way, self.node, &datagram[..bytes]);
+            self.send_or_hold((peer.ip(), Direction::Inbound), upstream, self.node, &datagram[..bytes]);
         }
         for (_, back) in peers.into_values() {
             let _ = back.join();
         }
     }
 
-    fn way_back(self: &Arc<Self>, peer: SocketAddr) -> Result<(Arc<UdpSocket>, JoinHandle<()>)> {
+    fn open_upstream(self: &Arc<Self>, peer: SocketAddr) -> Result<(Arc<UdpSocket>, JoinHandle<()>)> {
         let socket = Arc::new(UdpSocket::bind((self.node.ip(), 0))?);
         socket.connect(self.node)?;
-        socket.set_read_timeout(Some(LOOK_EVERY))?;
-        let (there, from) = (Arc::clone(self), Arc::clone(&socket));
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        let (state, from) = (Arc::clone(self), Arc::clone(&socket));
         let back = thread::spawn(move || {
             let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
-            while !there.over.load(Ordering::Acquire) {
+            while !state.stop.load(Ordering::Acquire) {
                 let Ok(bytes) = from.recv(&mut datagram) else { continue };
-                if *there.deaf() == Some(peer.ip()) {
-                    there.lost.fetch_add(1, Ordering::Relaxed);
+                if *state.blocked_peer() == Some(peer.ip()) {
+                    state.lost.fetch_add(1, Ordering::Relaxed);
                 } else {
-                    there.send_or_hold(
+                    state.send_or_hold(
                         (peer.ip(), Direction::Outbound),
-                        &there.front,
+                        &state.socket,
                         peer,
                         &datagram[..bytes],
                     );
@@ -240,26 +235,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_is_heard_and_hears_nothing() {
+    fn drops_only_outbound_packets() {
         let node = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let known = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let relay = Relay::start(known, node.local_addr().unwrap()).unwrap();
+        let advertised = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let relay = Relay::start(advertised, node.local_addr().unwrap()).unwrap();
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         let mut datagram = [0; 9];
-        let mut ask = |text: &[u8]| {
-            peer.send_to(text, known).unwrap();
+        let mut exchange = |text: &[u8]| {
+            peer.send_to(text, advertised).unwrap();
             let (bytes, back) = node.recv_from(&mut datagram).unwrap();
             assert_eq!(&datagram[..bytes], text);
             node.send_to(text, back).unwrap();
         };
-        relay.lose_answers_to(known.ip());
-        ask(b"lost");
+        relay.drop_packets_to(advertised.ip());
+        exchange(b"lost");
         while relay.shared.lost.load(Ordering::Relaxed) == 0 {
             thread::yield_now();
         }
-        relay.mend().unwrap();
-        ask(b"heard");
+        relay.heal().unwrap();
+        exchange(b"heard");
         let mut answer = [0; 9];
         assert_eq!(peer.recv(&mut answer).unwrap(), 5);
         assert_eq!(&answer[..5], b"heard");
@@ -269,18 +264,18 @@ mod tests {
     fn held_packets_arrive_in_order_after_release() {
         let timeout = Duration::from_secs(5);
         let [node, peer] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
-        let known = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let relay = Relay::start(known, node.local_addr().unwrap()).unwrap();
-        let mut to = known;
+        let advertised = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let relay = Relay::start(advertised, node.local_addr().unwrap()).unwrap();
+        let mut to = advertised;
         for (direction, sender, receiver) in
             [(Direction::Inbound, &peer, &node), (Direction::Outbound, &node, &peer)]
         {
-            relay.hold(known.ip(), direction);
+            relay.hold(advertised.ip(), direction);
             for number in 0..3 {
                 sender.send_to(&[number], to).unwrap();
             }
             crate::until("three held packets", timeout, || {
-                ensure!(relay.shared.held()[&(known.ip(), direction)].len() == 3);
+                ensure!(relay.shared.held()[&(advertised.ip(), direction)].len() == 3);
                 Ok(())
             })
             .unwrap();
@@ -290,9 +285,9 @@ mod tests {
             receiver.set_nonblocking(false).unwrap();
             receiver.set_read_timeout(Some(timeout)).unwrap();
 
-            let second = relay.shared.held()[&(known.ip(), direction)][1].queued;
-            relay.release_older(known.ip(), direction, second);
-            assert_eq!(relay.release(known.ip(), direction), 2);
+            let second = relay.shared.held()[&(advertised.ip(), direction)][1].queued;
+            relay.release_older(advertised.ip(), direction, second);
+            assert_eq!(relay.release(advertised.ip(), direction), 2);
             sender.send_to(&[3], to).unwrap();
             for number in 0..4 {
                 (_, to) = receiver.recv_from(&mut packet).unwrap();

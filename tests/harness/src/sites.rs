@@ -1,4 +1,4 @@
-//! Two sites that lose each other, the leader on the smaller one.
+//! Partitions a cluster into two sites, with the leader in the site that has fewer voters.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,39 +10,35 @@ use crate::cluster::{Cluster, READY_MAX};
 use crate::namespaces::Cut;
 use crate::wait::until;
 
-/// How many nodes the cluster has: five of them vote.
+/// The cluster size. Five of the nodes vote.
 pub const NODES: usize = 7;
 const VOTERS: usize = 5;
-/// How long the voters must have been the same: a change of them takes less.
+/// How long the voters must stay unchanged. A membership change takes less than this.
 const SETTLED: Duration = Duration::from_millis(1500);
-/// When every lease of the smaller site is over, on a machine that does much else.
-const LEASES_OVER: Duration = Duration::from_secs(4);
-/// How often the nodes are asked.
-const POLL: Duration = Duration::from_millis(100);
+/// The time after which every lease in the smaller site has expired, even on a busy machine.
+const LEASES_EXPIRED_AFTER: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The nodes of each site.
 #[derive(Clone, Debug)]
 pub struct Sites {
-    /// The leader first, one more voter, and all who do not vote.
+    /// The leader first, then one more voter, and all learners.
     pub smaller: Vec<usize>,
     /// The other voters.
     pub larger: Vec<usize>,
 }
 
 impl Sites {
-    /// Divides a cluster, once its voters stay as they are.
-    ///
-    /// # Errors
-    /// If they do not in time.
-    pub fn of(cluster: &Cluster) -> Result<Sites> {
+    /// Waits until the voters are stable, and then assigns the nodes to sites.
+    pub fn split(cluster: &Cluster) -> Result<Sites> {
         let mut before: Option<(Instant, Vec<String>)> = None;
         until("five voters that stay so", READY_MAX, || {
-            let status = cluster.status(cluster.any()?)?;
+            let status = cluster.status(cluster.first_running()?)?;
             let leader = status.leader.context("nobody leads")?;
             let voters =
                 status.nodes.iter().filter(|node| node.role != NodeRole::Learner).map(|node| node.id.clone());
             let voters: Vec<String> = [leader].into_iter().chain(voters).collect();
-            // The leader is one of them.
+            // The leader is listed twice.
             ensure!(voters.len() == VOTERS + 1, "{voters:?} vote");
             match &before {
                 Some((since, same)) if *same == voters => ensure!(since.elapsed() >= SETTLED, "since now"),
@@ -60,37 +56,34 @@ impl Sites {
         })
     }
 
-    /// Everything that is lost between the two.
+    /// Returns the cuts between the two sites.
     pub fn cuts(&self) -> Vec<Cut> {
         let pairs = self.smaller.iter().flat_map(|one| self.larger.iter().map(|other| (*one, *other)));
         pairs.flat_map(|(one, other)| Cut::between(one, other)).collect()
     }
 
-    /// Watches for so long after a cut that no node of the smaller site gets a lease, and that the larger one
-    /// has a leader.
-    ///
-    /// # Errors
-    /// The first node that does, or that there is none.
-    pub fn watch(&self, cluster: &Cluster, lasts: Duration) -> Result<()> {
-        let begun = Instant::now();
-        until("a leader on the larger site", lasts, || {
+    /// Checks for `duration` after a partition that the larger site has a leader, and that no node in the
+    /// smaller site gets a lease.
+    pub fn watch(&self, cluster: &Cluster, duration: Duration) -> Result<()> {
+        let started = Instant::now();
+        until("a leader on the larger site", duration, || {
             let leader = cluster.status(self.larger[0])?.leader.context("nobody leads")?;
             let leader = cluster.index_of(&leader)?;
             ensure!(self.larger.contains(&leader), "node {leader} leads, as before");
             Ok(())
         })?;
-        while begun.elapsed() < lasts {
-            if begun.elapsed() > LEASES_OVER {
+        while started.elapsed() < duration {
+            if started.elapsed() > LEASES_EXPIRED_AFTER {
                 for node in &self.smaller {
-                    let ready = cluster.ask(*node, "GET", "/readyz").send()?;
-                    let since = begun.elapsed();
+                    let ready = cluster.request(*node, "GET", "/readyz").send()?;
+                    let since = started.elapsed();
                     ensure!(
                         ready.status == 503,
                         "node {node} of the smaller site has a lease after {since:?}"
                     );
                 }
             }
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }

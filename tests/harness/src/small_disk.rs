@@ -1,45 +1,37 @@
-//! A small file system in memory for a data directory, to be filled and emptied.
+//! A small in-memory file system for a data directory, for disk-full tests.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::fullness;
-use crate::means::Means;
+use crate::capability::Capability;
+use crate::disk_filler;
 use crate::mount::Mount;
 
-/// A file system of its own at a directory, for as long as the value lives.
+/// A dedicated file system, which is unmounted on drop.
 pub struct SmallDisk {
-    at: PathBuf,
+    path: PathBuf,
     _mount: Mount,
 }
 
 impl SmallDisk {
-    /// Makes the directory and mounts a file system of so many MiB on it; none where this machine does not allow it, which is said.
-    ///
-    /// # Errors
-    /// It cannot be mounted although the machine allows it.
-    pub fn mount(at: &Path, mib: u32) -> Result<Option<SmallDisk>> {
-        if !Means::offered(&[Means::Tmpfs]) {
+    /// Creates the directory and mounts a file system of `mib` MiB on it. Prints a message and returns `None`
+    /// if the machine does not support this.
+    pub fn mount(path: &Path, mib: u32) -> Result<Option<SmallDisk>> {
+        if !Capability::all_available(&[Capability::Tmpfs]) {
             return Ok(None);
         }
-        let mount = Mount::tmpfs(at, u64::from(mib) << 20)?;
-        Ok(Some(SmallDisk { at: at.to_owned(), _mount: mount }))
+        let mount = Mount::tmpfs(path, u64::from(mib) << 20)?;
+        Ok(Some(SmallDisk { path: path.to_owned(), _mount: mount }))
     }
 
-    /// Takes all room that is left.
-    ///
-    /// # Errors
-    /// Writing fails for another reason than that the disk is full.
+    /// Uses up all free space.
     pub fn fill(&self) -> Result<()> {
-        fullness::fill(&self.at)
+        disk_filler::fill(&self.path)
     }
 
-    /// Gives the room back.
-    ///
-    /// # Errors
-    /// It was not taken.
-    pub fn empty(&self) -> Result<()> {
-        fullness::empty(&self.at)
+    /// Frees the space taken by [`SmallDisk::fill`].
+    pub fn free(&self) -> Result<()> {
+        disk_filler::free(&self.path)
     }
 }

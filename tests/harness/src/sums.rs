@@ -1,5 +1,5 @@
-//! Sums that clients add to without idempotency keys, by calls of about 20 ms: an acknowledged call counts once, whatever becomes of its
-//! workload meanwhile.
+//! A load of additions without idempotency keys, in calls of about 20 ms. An acknowledged call must take
+//! effect exactly once, whatever happens to its workload in the meantime.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,157 +9,154 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 
-use crate::http::Http;
+use crate::http::HttpClient;
 use crate::http::call_path;
 use crate::wait::until;
 
-/// The guest that is called.
 pub const GUEST: &str = "scripted";
-/// Keys, each with a sum that many clients add to.
+/// The keys. Each has one sum that many clients add to.
 pub const KEYS: [&str; 3] = ["a", "b", "c"];
-/// Millions of steps that a call computes: about 20 ms.
+/// The millions of steps that a call computes, which take about 20 ms.
 const CALL_MILLIONS: usize = 16;
-/// The longest that a call may take.
 const CALL_MAX: Duration = Duration::from_secs(20);
-/// How much longer its client waits.
+/// The extra time that the client waits beyond the call timeout.
 const SLACK: Duration = Duration::from_secs(5);
-/// After so long a caller hangs up that is in a hurry: its call may be waiting, running or done.
-const HURRY: Duration = Duration::from_millis(10);
-/// The pause after a call that was refused: between an undeploy and the next deploy a client would do nothing but fail.
-const REFUSED_PAUSE: Duration = Duration::from_millis(5);
-/// How long a sum may take to be read, on a machine that does much else.
+/// The time after which an impatient client disconnects. Its call may then be queued, running or finished.
+const DISCONNECT_AFTER: Duration = Duration::from_millis(10);
+/// The pause after a rejected call. Without it, a client would spin between an undeploy and the next deploy.
+const REJECTED_PAUSE: Duration = Duration::from_millis(5);
+/// The time allowed for reading a sum on a busy machine.
 const READ_MAX: Duration = Duration::from_secs(120);
 
-/// Who adds to the sums of a workload.
+/// The configuration of the load of additions.
 #[derive(Clone, Debug)]
-pub struct Sums {
+pub struct SumLoad {
     /// The name under which [`GUEST`] is deployed.
     pub workload: String,
-    /// The nodes that are called, in turn.
+    /// The nodes to call, round-robin.
     pub urls: Vec<String>,
-    /// How many clients; many for each key have calls wait on its shard.
+    /// The number of clients. With many per key, calls queue up on the key's shard.
     pub clients: usize,
-    /// The pause of each between two calls.
+    /// The pause between a client's calls.
     pub pause: Duration,
-    /// Each caller hangs up on one of so many calls; 0: on none.
-    pub hangs_up_each: usize,
+    /// Each client disconnects during one in this many calls. 0 means never.
+    pub disconnect_every: usize,
 }
 
-/// What clients were told of the calls for one key.
+/// The outcomes of the calls for one key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Told {
-    /// Carried out.
-    pub done: u64,
-    /// Nobody knows.
-    pub doubt: u64,
-    /// In doubt before the state was deleted: they may still have been waiting then.
+pub struct CallCounts {
+    /// Acknowledged calls.
+    pub acknowledged: u64,
+    /// Calls with an unknown outcome.
+    pub unknown: u64,
+    /// Calls with an unknown outcome from before the state was deleted. They may still have been queued at
+    /// that time.
     pub late: u64,
 }
 
-/// What clients were told, by key.
+/// The outcomes of calls, by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally(BTreeMap<&'static str, Told>);
+pub struct SumReport(BTreeMap<&'static str, CallCounts>);
 
-impl Tally {
-    /// Adds what others were told.
-    pub fn join(&mut self, other: &Tally) {
-        for (key, told) in &other.0 {
+impl SumReport {
+    /// Adds the counts of other clients.
+    pub fn merge(&mut self, other: &SumReport) {
+        for (key, counts) in &other.0 {
             let all = self.0.entry(key).or_default();
-            (all.done, all.doubt) = (all.done + told.done, all.doubt + told.doubt);
+            (all.acknowledged, all.unknown) =
+                (all.acknowledged + counts.acknowledged, all.unknown + counts.unknown);
         }
     }
 
-    /// The state was deleted, so nothing counts that was done before.
-    pub fn deleted(&mut self) {
-        for told in self.0.values_mut() {
-            *told = Told { done: 0, doubt: 0, late: told.doubt };
+    /// Records that the state was deleted, which discards all earlier additions.
+    pub fn mark_deleted(&mut self) {
+        for counts in self.0.values_mut() {
+            *counts = CallCounts { acknowledged: 0, unknown: 0, late: counts.unknown };
         }
     }
 
-    /// How many calls were acknowledged since the state was last deleted.
-    pub fn done(&self) -> u64 {
-        self.0.values().map(|told| told.done).sum()
+    /// Returns the number of calls acknowledged since the state was last deleted.
+    pub fn acknowledged(&self) -> u64 {
+        self.0.values().map(|counts| counts.acknowledged).sum()
     }
 }
 
-impl Sums {
-    /// Calls while `act` runs; says what was told of each key.
-    ///
-    /// # Errors
-    /// As `act`, or a node answered what is no answer.
-    pub fn during<T>(&self, act: impl FnOnce() -> Result<T>) -> Result<(T, Tally)> {
+impl SumLoad {
+    /// Runs the load during `action`, and returns the outcomes by key. Fails if a node sends a malformed
+    /// reply.
+    pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, SumReport)> {
         let done = AtomicBool::new(false);
         thread::scope(|scope| {
             let done = &done;
             let clients: Vec<_> =
                 (0..self.clients).map(|number| scope.spawn(move || self.client(number, done))).collect();
-            let acted = act();
+            let result = action();
             done.store(true, Ordering::Relaxed);
-            let mut tally = Tally::default();
+            let mut report = SumReport::default();
             for client in clients {
-                tally.join(&client.join().map_err(|_| anyhow!("a client panicked"))??);
+                report.merge(&client.join().map_err(|_| anyhow!("a client panicked"))??);
             }
-            acted.map(|acted| (acted, tally))
+            result.map(|result| (result, report))
         })
     }
 
-    /// Adds 1 to one sum after the other, and makes and removes a row beside it, so that the size of the state goes up and down.
-    fn client(&self, number: usize, done: &AtomicBool) -> Result<Tally> {
-        let http = Http::with_connections(1);
-        let mut tally = Tally::default();
-        for turn in number.. {
+    /// Repeatedly adds 1 to a sum. Also creates and deletes a second row, so that the size of the state goes
+    /// up and down.
+    fn client(&self, number: usize, done: &AtomicBool) -> Result<SumReport> {
+        let http = HttpClient::with_connections(1);
+        let mut report = SumReport::default();
+        for sequence in number.. {
             if done.load(Ordering::Relaxed) {
                 break;
             }
             let key = KEYS[number % KEYS.len()];
-            let passing = if turn % 2 == 0 { "set passing some-value" } else { "delete passing" };
-            let script = format!("add sum-{key} 1\nbusy {CALL_MILLIONS}\n{passing}");
-            let url = format!("{}{}", self.urls[turn % self.urls.len()], call_path(&self.workload, key, ""));
-            let ask = http.ask("POST", url).header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
-            let in_a_hurry = self.hangs_up_each > 0 && turn % self.hangs_up_each == 0;
-            let within = if in_a_hurry { HURRY } else { CALL_MAX + SLACK };
-            let told = tally.0.entry(key).or_default();
-            match ask.body(script).within(within).send() {
-                Ok(reply) if reply.status == 200 => told.done += 1,
+            let row_command = if sequence % 2 == 0 { "set passing some-value" } else { "delete passing" };
+            let script = format!("add sum-{key} 1\nbusy {CALL_MILLIONS}\n{row_command}");
+            let url =
+                format!("{}{}", self.urls[sequence % self.urls.len()], call_path(&self.workload, key, ""));
+            let request =
+                http.request("POST", url).header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
+            let disconnects = self.disconnect_every > 0 && sequence % self.disconnect_every == 0;
+            let timeout = if disconnects { DISCONNECT_AFTER } else { CALL_MAX + SLACK };
+            let counts = report.0.entry(key).or_default();
+            match request.body(script).timeout(timeout).send() {
+                Ok(reply) if reply.status == 200 => counts.acknowledged += 1,
                 Ok(reply) => {
                     let problem: Value = reply.json()?;
-                    told.doubt += u64::from(problem["executed"] == "unknown");
-                    thread::sleep(REFUSED_PAUSE);
+                    counts.unknown += u64::from(problem["executed"] == "unknown");
+                    thread::sleep(REJECTED_PAUSE);
                 }
-                Err(_) => told.doubt += 1,
+                Err(_) => counts.unknown += 1,
             }
             thread::sleep(self.pause);
         }
-        Ok(tally)
+        Ok(report)
     }
 
-    /// The sum of a key, as the workload says it through the first node that answers.
-    ///
-    /// # Errors
-    /// If it does not say so in time.
-    pub fn of(&self, key: &str) -> Result<u64> {
-        let http = Http::new();
-        let mut turn = 0;
+    /// Reads a key's sum through the first node that answers.
+    pub fn read_sum(&self, key: &str) -> Result<u64> {
+        let http = HttpClient::new();
+        let mut sequence = 0;
         until("a sum", READ_MAX, || {
-            turn += 1;
-            let url = format!("{}{}", self.urls[turn % self.urls.len()], call_path(&self.workload, key, ""));
-            let said = http.ask("POST", url).body(format!("add sum-{key} 0")).send()?.good()?.text();
-            said.trim().parse().with_context(|| said.clone())
+            sequence += 1;
+            let url =
+                format!("{}{}", self.urls[sequence % self.urls.len()], call_path(&self.workload, key, ""));
+            let text = http.request("POST", url).body(format!("add sum-{key} 0")).send()?.ensure_ok()?.text();
+            text.trim().parse().with_context(|| text.clone())
         })
     }
 
-    /// Holds every sum against what clients were told.
-    ///
-    /// # Errors
-    /// If an acknowledged call does not count, or one counts twice.
-    pub fn check(&self, tally: &Tally) -> Result<()> {
-        for (key, Told { done, doubt, late }) in &tally.0 {
-            let found = self.of(key)?;
+    /// Checks every sum against the outcomes of the calls. Fails if an acknowledged call was lost, or a call
+    /// was counted twice.
+    pub fn check(&self, report: &SumReport) -> Result<()> {
+        for (key, CallCounts { acknowledged, unknown, late }) in &report.0 {
+            let found = self.read_sum(key)?;
             ensure!(
-                (*done..=done + doubt + late).contains(&found),
-                "{}, {key}: {found} calls count, {done} were acknowledged, and {} are in doubt",
+                (*acknowledged..=acknowledged + unknown + late).contains(&found),
+                "{}, {key}: {found} calls count, {acknowledged} were acknowledged, and {} are in doubt",
                 self.workload,
-                doubt + late
+                unknown + late
             );
         }
         Ok(())

@@ -1,41 +1,38 @@
-//! Waiting for conditions, never for time.
+//! Waits for conditions instead of sleeping for a fixed time.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// How often a condition is looked at.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// An error that no waiting will mend, such as the end of a process.
+/// An error that waiting cannot fix, such as the exit of a process.
 #[derive(Debug)]
-pub struct Hopeless(pub String);
+pub struct FatalError(pub String);
 
-impl std::fmt::Display for Hopeless {
+impl std::fmt::Display for FatalError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Hopeless {}
+impl std::error::Error for FatalError {}
 
-/// Looks again and again until something is there, or an error is [`Hopeless`].
-///
-/// # Errors
-/// If it is not there within the given time; the text says for what was waited, and what was seen last.
-pub fn until<T>(what: &str, within: Duration, mut look: impl FnMut() -> Result<T>) -> Result<T> {
-    let end = Instant::now() + within;
+/// Polls `condition` until it succeeds or fails with [`FatalError`]. On a timeout, the error names `what` and
+/// includes the last failure.
+pub fn until<T>(what: &str, timeout: Duration, mut condition: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + timeout;
     loop {
-        match look() {
+        match condition() {
             Ok(found) => return Ok(found),
-            Err(seen) if seen.is::<Hopeless>() => {
-                return Err(seen.context(format!("waited for this: {what}")));
+            Err(error) if error.is::<FatalError>() => {
+                return Err(error.context(format!("waited for this: {what}")));
             }
-            Err(seen) if Instant::now() >= end => {
-                bail!("waited {within:?} for this: {what}; seen last: {seen:#}")
+            Err(error) if Instant::now() >= deadline => {
+                bail!("waited {timeout:?} for this: {what}; seen last: {error:#}")
             }
-            Err(_) => thread::sleep(POLL),
+            Err(_) => thread::sleep(POLL_INTERVAL),
         }
     }
 }
@@ -45,26 +42,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_that_becomes_true_ends_the_wait() {
-        let mut looks = 0;
+    fn returns_when_condition_holds() {
+        let mut polls = 0;
         let third = until("the third look", Duration::from_secs(5), || {
-            looks += 1;
-            if looks == 3 { Ok(looks) } else { bail!("look {looks}") }
+            polls += 1;
+            if polls == 3 { Ok(polls) } else { bail!("look {polls}") }
         });
         assert_eq!(third.unwrap(), 3);
     }
 
     #[test]
-    fn a_hopeless_error_ends_the_wait_at_once() {
-        let begun = Instant::now();
-        let waited =
-            until("news", Duration::from_secs(60), || -> Result<()> { Err(Hopeless("gone".into()).into()) });
+    fn fatal_error_ends_wait_immediately() {
+        let started = Instant::now();
+        let waited = until("news", Duration::from_secs(60), || -> Result<()> {
+            Err(FatalError("gone".into()).into())
+        });
         assert!(format!("{:#}", waited.unwrap_err()).contains("gone"));
-        assert!(begun.elapsed() < Duration::from_secs(30));
+        assert!(started.elapsed() < Duration::from_secs(30));
     }
 
     #[test]
-    fn a_condition_that_stays_false_is_named() {
+    fn timeout_names_condition() {
         let error = until("rain", Duration::ZERO, || -> Result<()> { bail!("sunshine") }).unwrap_err();
         assert!(error.to_string().contains("rain") && error.to_string().contains("sunshine"));
     }

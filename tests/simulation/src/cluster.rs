@@ -1,26 +1,26 @@
-//! Whole clusters of node and leader cores, on seeded schedules of everything that may happen to them.
+//! Simulates whole clusters of node and leader cores under seeded fault schedules.
 
 mod client;
+mod clock_freeze;
 mod control_log;
 mod disk;
-mod doubts;
 mod faults;
 mod node;
 mod oracle;
 mod queue;
 mod raft;
+mod retries;
 mod shell;
-mod standstill;
+mod simulation;
 mod tolerance;
 mod voters;
-mod world;
 
 pub use oracle::Violation;
+pub use simulation::ClusterSimulation;
 pub use tolerance::{Coverage, run_failures};
-pub use world::World;
 
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
 /// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -49,39 +49,38 @@ pub enum Mix {
     Damage,
 }
 
-/// The shape of a run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
-pub struct Setup {
+pub struct SimulationConfig {
     /// The rules in force.
-    pub rules: Without,
-    /// What goes wrong.
+    pub rules: WithoutRule,
+    /// The kinds of fault to inject.
     pub mix: Mix,
-    /// How many nodes there are at the start.
+    /// The initial number of nodes.
     pub nodes: u64,
-    /// How many of them vote.
+    /// The initial number of voters.
     pub voters: u64,
-    /// How many shards.
     pub shards: u32,
-    /// How many replicas of each.
+    /// Replicas per shard.
     pub replicas: u8,
-    /// How many messages of a thousand are lost.
+    /// The message loss rate, per thousand.
     pub loss_permille: u64,
-    /// How often something goes wrong, on average, in ms.
+    /// The mean interval between faults.
     pub fault_every_ms: u64,
-    /// How often a client calls, on average, in ms.
+    /// The mean interval between client calls.
     pub call_every_ms: u64,
-    /// For how long things go wrong, in ms.
+    /// The duration of the fault phase.
     pub storm_ms: u64,
-    /// How long it may take afterwards until all shards are served, in ms.
+    /// The time allowed after the fault phase until all shards are served.
     pub recovery_ms: u64,
 }
 
-impl Setup {
-    /// A shape that a seed chooses.
-    pub fn of_seed(rules: Without, seed: u64) -> Setup {
+impl SimulationConfig {
+    /// Derives the parameters from a seed.
+    pub fn from_seed(rules: WithoutRule, seed: u64) -> SimulationConfig {
         let mut random = Random::new(seed.wrapping_mul(0x9E37_79B9) ^ 0x5E7);
         let nodes = random.range(3, 5);
-        Setup {
+        SimulationConfig {
             rules,
             mix: Mix::All,
             nodes,
@@ -97,36 +96,37 @@ impl Setup {
     }
 }
 
-/// What came of a run without a violation.
+/// The statistics of a run that found no violation.
 #[derive(Clone, Copy, Debug)]
-pub struct Outcome {
-    /// How long it took after the last fault until all shards were served, in ms.
+pub struct RunStats {
+    /// The time from the last fault until all shards were served.
     pub recovered_ms: u64,
-    /// How many events there were.
+    /// The number of simulated events.
     pub events: u64,
-    /// How many replies to writes and reads the oracle has seen.
+    /// The numbers of write replies and read replies that the oracle checked.
     pub replies: (u64, u64),
 }
 
-/// Runs one seed with a mix of its own.
-///
-/// # Errors
-/// A [`Violation`] of a promise.
-pub fn run_mix(rules: Without, mix: Mix, seed: u64, trace: bool) -> Result<Outcome, Violation> {
-    let setup = Setup { mix, fault_every_ms: 150, replicas: 3, ..Setup::of_seed(rules, seed) };
+/// Runs one seed with the given fault mix.
+pub fn run_mix(rules: WithoutRule, mix: Mix, seed: u64, trace: bool) -> Result<RunStats, Violation> {
+    let setup = SimulationConfig {
+        mix,
+        fault_every_ms: 150,
+        replicas: 3,
+        ..SimulationConfig::from_seed(rules, seed)
+    };
     let setup = match mix {
         // Enough time for a cut-off leader to change the voters, and for the others to elect another.
-        Mix::Sites => Setup { nodes: 7, voters: 5, fault_every_ms: 1500, storm_ms: 15_000, ..setup },
-        Mix::Leases | Mix::Standstills => Setup { fault_every_ms: 500, ..setup },
+        Mix::Sites => {
+            SimulationConfig { nodes: 7, voters: 5, fault_every_ms: 1500, storm_ms: 15_000, ..setup }
+        }
+        Mix::Leases | Mix::Standstills => SimulationConfig { fault_every_ms: 500, ..setup },
         _ => setup,
     };
-    World::new(setup, seed, trace).run()
+    ClusterSimulation::new(setup, seed, trace).run()
 }
 
-/// Runs one seed.
-///
-/// # Errors
-/// A [`Violation`] of a promise.
-pub fn run(rules: Without, seed: u64, trace: bool) -> Result<Outcome, Violation> {
-    World::new(Setup::of_seed(rules, seed), seed, trace).run()
+/// Runs one seed with all kinds of fault.
+pub fn run(rules: WithoutRule, seed: u64, trace: bool) -> Result<RunStats, Violation> {
+    ClusterSimulation::new(SimulationConfig::from_seed(rules, seed), seed, trace).run()
 }

@@ -12,7 +12,7 @@ use shardloom_sharding::requests::attempts::{Attempts, ClockReading, Fences, Pee
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
 const OWNERS: u64 = 2;
 const TICK: Duration = Duration::from_millis(20);
@@ -20,7 +20,7 @@ const TICKS: u64 = 600;
 /// Small enough to overflow.
 const FENCES_MAX: usize = 8;
 
-struct Node {
+struct OwnerNode {
     incarnation: u64,
     origin: u64,
     /// Clock rate relative to the forwarding node, in permille.
@@ -28,10 +28,10 @@ struct Node {
     fences: Fences,
 }
 
-impl Node {
-    fn start(random: &mut Random) -> Node {
+impl OwnerNode {
+    fn start(random: &mut Random) -> OwnerNode {
         let (origin, rate) = (random.range(0, 20_000_000_000), random.range(981, 1_019));
-        Node { incarnation: random.bits(), origin, rate, fences: Fences::new(FENCES_MAX) }
+        OwnerNode { incarnation: random.bits(), origin, rate, fences: Fences::new(FENCES_MAX) }
     }
 
     fn clock(&self, tick: u64) -> ClockReading {
@@ -48,7 +48,7 @@ fn time(tick: u64) -> Time {
 }
 
 /// A compare-and-set that stores the call's own index.
-struct Call {
+struct RegisterCall {
     expected: Option<usize>,
     deadline: u64,
     attempts: Attempts,
@@ -56,11 +56,11 @@ struct Call {
     waiting: Option<u64>,
     /// Whether the forwarding node has failed locally, and only waits until it may answer.
     is_failing: bool,
-    answer: Option<Answer>,
+    answer: Option<CallResult>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Answer {
+enum CallResult {
     Written,
     RolledBack,
     Unknown,
@@ -75,73 +75,83 @@ struct Attempt {
     time_left: Duration,
 }
 
-enum Event {
+enum AttemptEvent {
     Arrive(Attempt),
     Start(Attempt),
     /// Without an answer, the attempt did not run.
-    Reply(Attempt, ClockReading, Option<Answer>),
+    Reply(Attempt, ClockReading, Option<CallResult>),
     ConnectionLost(Attempt),
 }
 
-struct World {
-    rules: Without,
+struct DeadlineSimulation {
+    rules: WithoutRule,
     random: Random,
     tick: u64,
-    nodes: Vec<Node>,
+    nodes: Vec<OwnerNode>,
     clocks: Vec<PeerClock>,
     owner: usize,
     epoch: Epoch,
-    calls: Vec<Call>,
-    events: Vec<(u64, Event)>,
+    calls: Vec<RegisterCall>,
+    events: Vec<(u64, AttemptEvent)>,
     /// The calls that have written, in order.
     log: Vec<usize>,
 }
 
-/// Runs one seed, and returns the number of writes.
+/// Runs one seed and returns the number of writes.
 ///
 /// Each execution is an atomic step of the register. So the history is linearizable if every execution lies
-/// between its call's start and answer, and every answer matches the log. Both are checked.
-///
-/// # Errors
-/// An attempt started too late, a call wrote twice, or an answer is false.
-pub fn run(rules: Without, seed: u64) -> Result<usize, Violation> {
+/// between its call's start and reply, and every reply matches the log. Fails if an attempt starts too late,
+/// a call writes twice, or a reply is wrong.
+pub fn run(rules: WithoutRule, seed: u64) -> Result<usize, Violation> {
     let mut random = Random::new(seed);
-    let nodes: Vec<Node> = (0..OWNERS).map(|_| Node::start(&mut random)).collect();
+    let nodes: Vec<OwnerNode> = (0..OWNERS).map(|_| OwnerNode::start(&mut random)).collect();
     let clocks = nodes.iter().map(|node| PeerClock::new(node.clock(0), time(0))).collect();
     let (calls, events, log) = (Vec::new(), Vec::new(), Vec::new());
-    let mut world =
-        World { rules, random, tick: 0, nodes, clocks, owner: 0, epoch: Epoch(1), calls, events, log };
+    let mut sim = DeadlineSimulation {
+        rules,
+        random,
+        tick: 0,
+        nodes,
+        clocks,
+        owner: 0,
+        epoch: Epoch(1),
+        calls,
+        events,
+        log,
+    };
     for tick in 0..TICKS {
-        world.tick = tick;
-        world.inject();
-        (0..world.calls.len()).for_each(|call| world.route(call));
-        while let Some(due) = world.events.iter().position(|(at, _)| *at <= tick) {
-            let (_, event) = world.events.swap_remove(due);
-            world.handle(event)?;
+        sim.tick = tick;
+        sim.inject();
+        (0..sim.calls.len()).for_each(|call| sim.route(call));
+        while let Some(due) = sim.events.iter().position(|(at, _)| *at <= tick) {
+            let (_, event) = sim.events.swap_remove(due);
+            sim.handle(event)?;
         }
     }
-    for (index, call) in world.calls.iter().enumerate() {
-        let writes = world.log.iter().filter(|writer| **writer == index).count();
-        if !matches!((call.answer, writes), (Some(Answer::Written), 1) | (Some(Answer::RolledBack), 0))
-            && !matches!((call.answer, writes), (None | Some(Answer::Unknown), 0 | 1))
+    for (index, call) in sim.calls.iter().enumerate() {
+        let writes = sim.log.iter().filter(|writer| **writer == index).count();
+        if !matches!(
+            (call.answer, writes),
+            (Some(CallResult::Written), 1) | (Some(CallResult::RolledBack), 0)
+        ) && !matches!((call.answer, writes), (None | Some(CallResult::Unknown), 0 | 1))
         {
             return Err(Violation(format!("call {index} wrote {writes} times: {:?}", call.answer)));
         }
     }
-    Ok(world.log.len())
+    Ok(sim.log.len())
 }
 
-impl World {
+impl DeadlineSimulation {
     fn inject(&mut self) {
         if self.random.permille(15) {
             self.epoch = Epoch(self.epoch.0 + 1);
             self.owner = self.random.range(0, OWNERS - 1) as usize;
             if self.random.permille(300) {
-                self.nodes[self.owner] = Node::start(&mut self.random);
+                self.nodes[self.owner] = OwnerNode::start(&mut self.random);
             }
         }
         if self.random.permille(100) {
-            self.calls.push(Call {
+            self.calls.push(RegisterCall {
                 expected: self.log.iter().rev().nth(self.random.range(0, 1) as usize).copied(),
                 deadline: self.tick + self.random.range(5, 150),
                 attempts: Attempts::default(),
@@ -153,7 +163,7 @@ impl World {
     }
 
     /// Schedules a message. A relay adds a second link, and either link may stall.
-    fn send(&mut self, event: Event) {
+    fn send(&mut self, event: AttemptEvent) {
         let mut at = self.tick;
         for _link in 0..self.random.range(1, 2) {
             at +=
@@ -168,7 +178,7 @@ impl World {
             return;
         }
         if self.tick >= call.deadline || call.is_failing && call.attempts.may_answer(self.rules, self.epoch) {
-            call.answer = Some(Answer::Unknown);
+            call.answer = Some(CallResult::Unknown);
         } else if call.waiting.is_none() && !call.is_failing {
             call.is_failing = self.random.permille(50);
             if call.is_failing {
@@ -181,28 +191,29 @@ impl World {
                 limit: call.attempts.limit(&self.clocks[self.owner], self.epoch, time(call.deadline)),
                 time_left: time(call.deadline) - time(self.tick),
             };
-            self.send(Event::Arrive(attempt));
+            self.send(AttemptEvent::Arrive(attempt));
             if self.random.permille(400) {
-                self.events.push((self.tick + self.random.range(0, 20), Event::ConnectionLost(attempt)));
+                self.events
+                    .push((self.tick + self.random.range(0, 20), AttemptEvent::ConnectionLost(attempt)));
             }
         }
     }
 
-    fn handle(&mut self, event: Event) -> Result<(), Violation> {
+    fn handle(&mut self, event: AttemptEvent) -> Result<(), Violation> {
         match event {
-            Event::Arrive(attempt) => {
+            AttemptEvent::Arrive(attempt) => {
                 let (node, retries) = (&mut self.nodes[attempt.node], attempt.limit.retries);
                 let (id, now) = (RequestId(attempt.call as u128), node.clock(self.tick).time);
                 if retries > 0 && node.fences.insert(id, retries, now, attempt.time_left).is_err() {
                     node.incarnation += 1;
                 }
-                self.events.push((self.tick + self.random.range(0, 5), Event::Start(attempt)));
+                self.events.push((self.tick + self.random.range(0, 5), AttemptEvent::Start(attempt)));
             }
-            Event::Start(attempt) => {
+            AttemptEvent::Start(attempt) => {
                 let answer = self.start(attempt)?;
-                self.send(Event::Reply(attempt, self.nodes[attempt.node].clock(self.tick), answer));
+                self.send(AttemptEvent::Reply(attempt, self.nodes[attempt.node].clock(self.tick), answer));
             }
-            Event::Reply(attempt, reading, answer) => {
+            AttemptEvent::Reply(attempt, reading, answer) => {
                 let call = &mut self.calls[attempt.call];
                 if call.waiting.take_if(|serial| *serial == attempt.serial).is_some() {
                     self.clocks[attempt.node].update(reading, time(self.tick));
@@ -210,7 +221,7 @@ impl World {
                     call.answer = call.answer.or(answer);
                 }
             }
-            Event::ConnectionLost(attempt) => {
+            AttemptEvent::ConnectionLost(attempt) => {
                 let call = &mut self.calls[attempt.call];
                 if call.waiting.take_if(|serial| *serial == attempt.serial).is_some() {
                     call.attempts.no_reply(NodeId(attempt.node as u64), attempt.limit.epoch);
@@ -221,7 +232,7 @@ impl World {
         Ok(())
     }
 
-    fn start(&mut self, attempt: Attempt) -> Result<Option<Answer>, Violation> {
+    fn start(&mut self, attempt: Attempt) -> Result<Option<CallResult>, Violation> {
         let (Attempt { call: index, limit, .. }, node) = (attempt, &self.nodes[attempt.node]);
         if attempt.node != self.owner
             || node.fences.blocks(self.rules, RequestId(index as u128), &limit)
@@ -238,12 +249,12 @@ impl World {
         }
         // As in a node, only a retry is looked up in the log.
         if limit.retries > 0 && self.log.contains(&index) {
-            return Ok(Some(Answer::Written));
+            return Ok(Some(CallResult::Written));
         }
         if call.expected != self.log.last().copied() {
-            return Ok(Some(Answer::RolledBack));
+            return Ok(Some(CallResult::RolledBack));
         }
         self.log.push(index);
-        Ok(Some(Answer::Written))
+        Ok(Some(CallResult::Written))
     }
 }

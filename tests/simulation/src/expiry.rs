@@ -1,84 +1,81 @@
-//! Values that expire, while their shard changes its owner and the clocks of owners differ. No call sees a value after its
-//! time or misses one before, none that was gone comes back, and in the end nothing is left. What is written and seen is
-//! decided by [`shardloom_objects::sweep`].
+//! Simulates values with a TTL while their shard changes owners whose clocks differ. No call may see a value
+//! after it expires or miss one before then, an expired value may not reappear, and no rows may remain at the
+//! end. [`shardloom_objects::sweep`] determines what is written and what is visible.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shardloom_objects::expiring::{next_alarm, with_expiry};
-use shardloom_objects::expiry::of_value;
-use shardloom_objects::object::{ObjectState, placed};
+use shardloom_objects::expiry::ttl_row;
+use shardloom_objects::expiry_index::{reschedule_sweep, with_expiry};
+use shardloom_objects::object::{ObjectState, scope_writes};
 use shardloom_objects::sweep::Sweep;
 use shardloom_objects::timers::{EXPIRING, TimerName, with_index};
-use shardloom_objects::unexpired::Unexpired;
+use shardloom_objects::unexpired::UnexpiredView;
 use shardloom_objects::{StateView, Write};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 use crate::shard_log::ShardLog;
 
-/// Members of the cluster, each with what it takes for the cluster's time.
+/// The number of cluster members. Each has its own estimate of cluster time.
 const MEMBERS: u64 = 3;
-/// By how many milliseconds these are ahead of the true time at most.
+/// The maximum amount by which a member's time is ahead of the true time.
 const SKEW_MS: u64 = 100;
-/// Things that happen in a run.
+/// The number of steps in a run.
 const STEPS: usize = 200;
-/// Keys of values, and how many of them one step of a sweep removes.
+/// The number of keys, and the number of values that one sweep step removes.
 const KEYS: u8 = 8;
-const SWEPT_AT_ONCE: usize = 2;
+const SWEEP_BATCH_SIZE: usize = 2;
 
-struct Run {
-    rules: Without,
+struct ExpirySimulation {
+    rules: WithoutRule,
     scope: StateScope,
     log: ShardLog,
-    /// The true time, and by how much the owner's is ahead.
+    /// The true time, and the amount by which the owner's time is ahead of it.
     now: u64,
-    ahead: u64,
-    /// When each value expires that was written: a value is its number in here.
+    skew: u64,
+    /// The expiry time of each value written. A value is its own index in this list.
     expires: Vec<u64>,
-    /// Values that a caller was told to be gone.
-    gone: BTreeSet<usize>,
+    /// Values that a caller has observed as expired.
+    expired: BTreeSet<usize>,
 }
 
 /// Runs one seed.
-///
-/// # Errors
-/// One of these promises is broken.
-pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let clocks: Vec<u64> = (0..MEMBERS).map(|_| random.range(0, SKEW_MS)).collect();
     let scope = if seed.is_multiple_of(2) { StateScope::Object } else { StateScope::Shard };
     let (log, expires, gone) = (ShardLog::new(), Vec::new(), BTreeSet::new());
-    let mut run = Run { rules, scope, log, now: 0, ahead: clocks[0], expires, gone };
+    let mut sim = ExpirySimulation { rules, scope, log, now: 0, skew: clocks[0], expires, expired: gone };
     for step in 0..STEPS {
-        run.now += random.range(0, 20);
-        let done = match random.range(0, 9) {
-            0 | 1 => run.set(&mut random),
-            2..=4 => run.read(),
-            5 => run.fire(),
+        sim.now += random.range(0, 20);
+        let result = match random.range(0, 9) {
+            0 | 1 => sim.set(&mut random),
+            2..=4 => sim.read(),
+            5 => sim.fire(),
             6 | 7 => {
-                run.log.commit_one();
+                sim.log.commit_one();
                 Ok(())
             }
             _ => {
-                run.log.change_owner(&mut random);
-                run.ahead = clocks[random.range(0, MEMBERS - 1) as usize];
+                sim.log.change_owner(&mut random);
+                sim.skew = clocks[random.range(0, MEMBERS - 1) as usize];
                 Ok(())
             }
         };
-        done.map_err(|wrong| Violation(format!("step {step}: {}", wrong.0)))?;
+        result.map_err(|violation| Violation(format!("step {step}: {}", violation.0)))?;
     }
-    // Without calls, the timer alone has to remove the rest.
-    run.now += 1_000;
+    // With no more calls, the timer alone must remove the remaining values.
+    sim.now += 1_000;
     for _ in 0..KEYS {
-        run.fire()?;
+        sim.fire()?;
     }
-    match run.log.rows().0.keys().next() {
-        // Without the rule nothing is removed: that is not what it is for.
+    match sim.log.rows().0.keys().next() {
+        // Without the rule, nothing is removed. That is not the violation that the rule exists to prevent.
         Some(row) if rules.holds(Rule::ExpiryInLog) => {
             Err(Violation(format!("all has expired, and the row {row:?} is left")))
         }
@@ -86,9 +83,9 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
     }
 }
 
-impl Run {
+impl ExpirySimulation {
     fn time(&self) -> u64 {
-        self.now + self.ahead
+        self.now + self.skew
     }
 
     fn object(&self) -> &'static str {
@@ -102,16 +99,17 @@ impl Run {
         Ok(())
     }
 
-    /// What comes before each call. Says up to when values are gone that are still there.
+    /// Runs the sweep that precedes each call. Returns the time up to which values that are still stored
+    /// count as expired.
     fn sweep(&mut self) -> Result<Option<u64>, Violation> {
-        let sweep = Sweep::new(self.scope, self.object(), SWEPT_AT_ONCE);
+        let sweep = Sweep::new(self.scope, self.object(), SWEEP_BATCH_SIZE);
         let step = sweep.step(self.rules, self.log.rows(), self.time())?;
-        let gone_until = step.gone_until;
+        let gone_until = step.hidden_until;
         self.write(step.into_writes())?;
         Ok(gone_until)
     }
 
-    /// A call writes some values that expire at about the same time.
+    /// Runs a call that writes several values with similar expiry times.
     fn set(&mut self, random: &mut Random) -> Result<(), Violation> {
         self.sweep()?;
         let (soonest, mut writes) = (self.time() + random.range(1, 60), Vec::new());
@@ -119,32 +117,32 @@ impl Run {
             let time = soonest + random.range(0, 5);
             let bytes = |number: u64| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
             writes.push(Write { key: Bytes::copy_from_slice(&key), value: bytes(self.expires.len() as u64) });
-            writes.push(Write { key: of_value(&key), value: bytes(time) });
+            writes.push(Write { key: ttl_row(&key), value: bytes(time) });
             self.expires.push(time);
         }
-        self.write(placed(self.scope, self.object(), writes))
+        self.write(scope_writes(self.scope, self.object(), writes))
     }
 
-    /// A call reads all values.
+    /// Runs a call that reads all values.
     fn read(&mut self) -> Result<(), Violation> {
-        let there = self.values(None)?;
+        let stored = self.values(None)?;
         let gone_until = self.sweep()?;
         let seen = self.values(gone_until)?;
-        // The reply waits for all that it rests on.
+        // The reply waits until all writes that it depends on are committed.
         self.log.commit_all();
-        for value in there {
+        for value in stored {
             let expires = self.expires[value];
-            let wrong = match seen.contains(&value) {
-                true if self.gone.contains(&value) => "was gone, and is back",
+            let problem = match seen.contains(&value) {
+                true if self.expired.contains(&value) => "was gone, and is back",
                 true if expires + SKEW_MS < self.time() => "is seen after its time",
                 false if expires > self.now + SKEW_MS => "is gone before its time",
                 true => continue,
                 false => {
-                    self.gone.insert(value);
+                    self.expired.insert(value);
                     continue;
                 }
             };
-            return Err(Violation(format!("value {value} {wrong}")));
+            return Err(Violation(format!("value {value} {problem}")));
         }
         Ok(())
     }
@@ -152,7 +150,7 @@ impl Run {
     fn values(&self, gone_until: Option<u64>) -> Result<BTreeSet<usize>, Violation> {
         let mut view: Arc<dyn StateView> = Arc::new(self.log.rows().clone());
         if let Some(until) = gone_until {
-            view = Arc::new(Unexpired::new(view, until));
+            view = Arc::new(UnexpiredView::new(view, until));
         }
         if self.scope == StateScope::Object {
             view = Arc::new(ObjectState::new(view, self.object()));
@@ -164,12 +162,12 @@ impl Run {
             .collect())
     }
 
-    /// The object's timer fires, if it is due.
+    /// Fires the object's timer if it is due.
     fn fire(&mut self) -> Result<(), Violation> {
         let alarm = TimerName { key: self.object(), name: EXPIRING }.read(self.log.rows())?;
         if alarm.is_some_and(|alarm| alarm.fires(self.rules, EXPIRING, self.time())) {
             self.sweep()?;
-            self.write(vec![next_alarm(self.log.rows(), self.object())?])?;
+            self.write(vec![reschedule_sweep(self.log.rows(), self.object())?])?;
         }
         Ok(())
     }

@@ -1,18 +1,19 @@
-//! Runs Shardloom's protocol cores under every kind of misfortune and checks the promises: it must never know how the cores work.
+//! Runs Shardloom's protocol cores under simulated faults and checks their guarantees. It must not depend on
+//! the cores' internals.
 //!
 //! In reading order:
-//! - [`rules`]: which rule of the protocol is left out, if any.
-//! - [`random`]: all chance comes from one seed.
-//! - [`cluster`]: whole clusters of cores with a fake network, fake disks and a fake control log, on seeded schedules.
-//! - [`model`]: every schedule of one shard in small worlds.
+//! - [`rules`]: selects the protocol rule to disable, if any.
+//! - [`random`]: derives all randomness from one seed.
+//! - [`cluster`]: whole clusters of cores on seeded schedules, with a fake network, disks and control log.
+//! - [`model`]: explores every schedule of one shard in small configurations.
 //! - [`tasks`]: the tasks that run calls on one shard.
 //! - [`deadlines`]: forwarded calls that are delayed past their deadlines.
 //! - [`timers`]: the timers of one shard.
 //! - [`messages`]: messages from one shard to two others.
-//! - [`expiry`]: a value that expires.
-//! - [`parts`]: a value in parts.
-//! - [`objects`]: what objects of a workload share.
-//! - [`questions`], [`feeds`], [`sockets`]: objects that are asked, followed and talked to.
+//! - [`expiry`]: a value with a TTL.
+//! - [`parts`]: a value that is stored in parts.
+//! - [`objects`]: the state that a workload's objects share.
+//! - [`queries`], [`feeds`], [`sockets`]: queries, feeds and WebSockets on objects.
 
 pub mod cluster;
 pub mod deadlines;
@@ -22,7 +23,7 @@ pub mod messages;
 pub mod model;
 pub mod objects;
 pub mod parts;
-pub mod questions;
+pub mod queries;
 pub mod random;
 pub mod rules;
 mod shard_log;

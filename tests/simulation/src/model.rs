@@ -1,30 +1,36 @@
-//! Every schedule of one shard in small worlds, by breadth-first search over the product's own per-shard cores.
+//! A model checker that explores every schedule of one shard in small configurations, by breadth-first search
+//! over the production per-shard cores.
 //!
-//! A world is a control log (linearizable; each node applies it in order, as late as it likes), a leader without memory (it
-//! decides from messages that exist, so changes of the leader are included), a network that is a set (a message is never taken
-//! out: loss is to be never delivered; doubling and reordering is to be delivered at any time, again), and nodes with a disk
-//! that keeps, after a crash, any prefix of what was queued and not synced. A lease is an oracle: a takeover is committed once the
-//! old owner has sealed or is out, and who is out gets leave again when it has applied the newest proposal.
+//! A model consists of:
+//! - a linearizable control log, which each node applies in order after an arbitrary delay;
+//! - a stateless leader, which decides from the messages that exist, so leader changes are covered;
+//! - a network that is a set from which messages are never removed. A lost message is never delivered, and a
+//!   duplicated or reordered one is delivered again at any time;
+//! - nodes whose disks retain any prefix of the unsynced writes after a crash.
 //!
-//! Checked in each state:
-//! - (a) who serves under an epoch has, in its place, every write that was acknowledged under that epoch or before; no place is
-//!   acknowledged, or applied, with two contents;
-//! - (b) one node acknowledges under one epoch, and nothing under an epoch after something under a newer one;
-//! - (c) who may answer a read has every acknowledged write.
+//! Leases are an oracle. A takeover commits once the old owner has sealed or its lease has expired. A node
+//! regains its lease once it has applied the newest proposal.
 //!
-//! Not covered here, but by [`crate::cluster`]: real leases, loss of disks, many shards, liveness.
+//! Invariants checked in each state:
+//! - (a) A node that serves in an epoch has every write acknowledged in that epoch or earlier, at its
+//!   position. No position is acknowledged or applied with two different values.
+//! - (b) Only one node acknowledges writes in an epoch, and none does so after an acknowledgement in a newer
+//!   epoch.
+//! - (c) A node that may answer a read has every acknowledged write.
+//!
+//! [`crate::cluster`] covers the rest: real leases, disk loss, multiple shards and liveness.
 
-mod canon;
+mod canonical;
+mod configs;
 mod disk;
+mod invariants;
 mod message;
-mod moves;
 mod node;
-mod promises;
 mod search;
-mod seen;
 mod state;
-mod world;
-mod worlds;
+mod system;
+mod transitions;
+mod visited;
 
-pub use search::{Finding, search, search_after, walk};
-pub use worlds::{Shape, Sync, shapes};
+pub use configs::{ModelConfig, SyncMode, configs};
+pub use search::{SearchResult, search, search_after, walk};

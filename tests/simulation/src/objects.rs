@@ -1,42 +1,40 @@
-//! What the objects of a workload share: rows of their shard, such as the number of the next message in the product's
-//! [`inbox`], and instances, which remember what they have seen and run on other shards, too.
+//! Simulates the resources that a workload's objects share: rows of their shard, such as the next message
+//! number in the production [`inbox`], and instances, which retain what they have read and also run calls of
+//! other shards.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use shardloom_objects::memory::Rows;
-use shardloom_objects::messages::{Arrived, WAITING};
+use shardloom_objects::memory::MemoryState;
+use shardloom_objects::messages::{InboxMessage, PENDING};
 use shardloom_objects::{Write, inbox};
 use shardloom_sharding::ids::{Epoch, ShardId};
-use shardloom_sharding::instances::{Fits, Memory};
+use shardloom_sharding::instances::{InstanceMemory, Reusability};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
-/// Objects that are called at once.
+/// The number of objects that are called concurrently.
 const OBJECTS: u64 = 3;
-/// Things that happen in a run.
+/// The number of steps in a run.
 const STEPS: usize = 300;
-/// Where the calls write.
-const HERE: ShardId = ShardId(1);
-/// Where the instance runs besides.
-const ELSEWHERE: (ShardId, Epoch) = (ShardId(2), Epoch(1));
+/// The shard that the calls write to.
+const WRITE_SHARD: ShardId = ShardId(1);
+/// Another shard on which the instance runs.
+const OTHER_SHARD: (ShardId, Epoch) = (ShardId(2), Epoch(1));
 
-/// Runs one seed.
-///
-/// # Errors
-/// A message is overwritten, or a caller was told what never was.
-pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
+/// Runs one seed. Fails if a message is overwritten, or a caller observes a write that is later lost.
+pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
-    // The entries of the log by numbers of their own, each with the rows after it.
-    let (mut log, mut committed, mut epoch) = (vec![(0, Rows::default())], 0, Epoch(1));
+    // The log entries, each with a unique number and the rows after it.
+    let (mut log, mut committed, mut epoch) = (vec![(0, MemoryState::default())], 0, Epoch(1));
     let mut next = 0;
-    // What each object's call is about to write.
+    // The batch that each object's call is about to write.
     let mut batches: [Option<Vec<Write>>; OBJECTS as usize] = Default::default();
-    // What the instance has seen last, and entries that callers elsewhere have heard of.
-    let (mut seen, mut told): (Option<(Epoch, u64)>, BTreeSet<u64>) = (None, BTreeSet::new());
+    // The last entry that the instance has read, and the entries that callers on other shards have observed.
+    let (mut seen, mut observed): (Option<(Epoch, u64)>, BTreeSet<u64>) = (None, BTreeSet::new());
     for step in 0..STEPS {
         let (newest, rows) = &log[log.len() - 1];
         match random.range(0, 9) {
@@ -44,12 +42,12 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
                 let object = random.range(0, OBJECTS - 1) as usize;
                 let is_free = batches.iter().all(Option::is_none) || !rules.holds(Rule::SharedRowsInTurn);
                 let Some(batch) = batches[object].take() else {
-                    batches[object] = is_free.then(|| arrival(rows));
+                    batches[object] = is_free.then(|| enqueue_batch(rows));
                     continue;
                 };
                 let mut rows = rows.clone();
                 rows.apply(batch);
-                let waiting = rows.0.keys().filter(|row| row[0] == WAITING).count();
+                let waiting = rows.0.keys().filter(|row| row[0] == PENDING).count();
                 if waiting != log.len() {
                     return Err(Violation(format!(
                         "step {step}: {} messages came, {waiting} wait",
@@ -62,24 +60,24 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
             }
             5 | 6 => committed = random.range(committed, *newest),
             7 | 8 => {
-                let Some((of, entry)) = seen else { continue };
-                let is_there = log.iter().any(|(number, _)| *number == entry);
-                let memory = Memory {
-                    of: (HERE, of),
-                    is_committed: is_there && entry <= committed,
-                    is_over: of != epoch,
+                let Some((seen_epoch, entry)) = seen else { continue };
+                let is_in_log = log.iter().any(|(number, _)| *number == entry);
+                let memory = InstanceMemory {
+                    source: (WRITE_SHARD, seen_epoch),
+                    is_committed: is_in_log && entry <= committed,
+                    is_epoch_over: seen_epoch != epoch,
                 };
-                match memory.fits(rules, ELSEWHERE) {
-                    Fits::Yes => drop(told.insert(entry)),
-                    Fits::NotYet => {}
-                    Fits::Never => seen = None,
+                match memory.reusability(rules, OTHER_SHARD) {
+                    Reusability::Yes => drop(observed.insert(entry)),
+                    Reusability::NotYet => {}
+                    Reusability::Never => seen = None,
                 }
             }
             _ => {
-                // Another owner, which has what is committed and perhaps more.
+                // Fail over to a new owner, which has all committed entries and possibly more.
                 let least = log.iter().filter(|(number, _)| *number <= committed).count();
-                let kept = random.range(least as u64, log.len() as u64) as usize;
-                if let Some((lost, _)) = log.drain(kept..).find(|(number, _)| told.contains(number)) {
+                let retained = random.range(least as u64, log.len() as u64) as usize;
+                if let Some((lost, _)) = log.drain(retained..).find(|(number, _)| observed.contains(number)) {
                     return Err(Violation(format!("step {step}: entry {lost} was told, and never was")));
                 }
                 (epoch, batches) = (Epoch(epoch.0 + 1), Default::default());
@@ -90,9 +88,9 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The batch by which one more message arrives.
-fn arrival(rows: &Rows) -> Vec<Write> {
+/// Returns the batch that adds one message to the inbox.
+fn enqueue_batch(rows: &MemoryState) -> Vec<Write> {
     let (method, headers, body) = (String::new(), Vec::new(), Bytes::new());
-    let message = Arrived { from: None, method, headers, body, ticket: None, trouble: None };
-    inbox::keep(rows, vec![("k".to_owned(), message)], 0).expect("the rows are in memory").writes
+    let message = InboxMessage { from: None, method, headers, body, ticket: None, trouble: None };
+    inbox::enqueue(rows, vec![("k".to_owned(), message)], 0).expect("the rows are in memory").writes
 }

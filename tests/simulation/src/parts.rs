@@ -1,32 +1,30 @@
-//! A value in parts, while its shard changes its owner between any two batches: it is there whole, and parts that nobody
-//! needs are not kept for ever. The batches are those of [`shardloom_objects::parts`].
+//! Simulates a value stored in parts while its shard may change owners between any two batches. The value
+//! must stay complete, and orphaned parts must eventually be removed. The batches come from
+//! [`shardloom_objects::parts`].
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use shardloom_objects::memory::Rows;
-use shardloom_objects::parts::{Batch, PART_BYTES, Parts, divide, nameless, whole};
+use shardloom_objects::memory::MemoryState;
+use shardloom_objects::parts::{PART_BYTES, Parts, SplitBatch, orphans, read_split_value, split_values};
 use shardloom_objects::{StateView, Write};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 use crate::shard_log::ShardLog;
 
-/// Things that happen in a run.
+/// The number of steps in a run.
 const STEPS: usize = 100;
 /// The value's key.
 const KEY: &[u8] = b"\0photo";
-/// The sizes that it has in turn: in no parts, in one batch of them, and in two.
+/// The sizes of the value: no parts, one batch of parts, and two batches.
 const SIZES: [usize; 3] = [10, PART_BYTES + 1, 2 * PART_BYTES + 1];
-/// What the rows take that name a value's parts, in bytes at most.
-const NAME_BYTES_MAX: u64 = 200;
+/// The maximum size of the rows that reference a value's parts.
+const REFERENCE_BYTES_MAX: u64 = 200;
 
-/// Runs one seed.
-///
-/// # Errors
-/// A value lacks a part, or parts are left.
-pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
+/// Runs one seed. Fails if a value lacks a part or orphaned parts remain.
+pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let values = SIZES.map(|bytes| Bytes::from(vec![bytes as u8; bytes]));
     let (mut log, mut writing) = (ShardLog::new(), VecDeque::new());
@@ -43,34 +41,36 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
             _ => {
                 log.change_owner(&mut random);
                 writing.clear();
-                log.write(nameless(log.rows())?.iter().flat_map(Parts::removal).collect());
-                check(log.rows(), &values).map_err(|wrong| Violation(format!("step {step}: {}", wrong.0)))?;
+                log.write(orphans(log.rows())?.iter().flat_map(Parts::removal).collect());
+                check(log.rows(), &values)
+                    .map_err(|violation| Violation(format!("step {step}: {}", violation.0)))?;
             }
         }
     }
     Ok(())
 }
 
-/// The batches of a write, in order.
+/// Returns the batches of a write, in order.
 fn batches(
-    rules: Without,
-    rows: &Rows,
+    rules: WithoutRule,
+    rows: &MemoryState,
     value: &Bytes,
     step: usize,
 ) -> Result<VecDeque<Vec<Write>>, Violation> {
     let write = Write { key: Bytes::from_static(KEY), value: Some(value.clone()) };
-    let divided = divide(&|key| rows.get(key), vec![write], || Ok((step as u128).to_be_bytes()))?;
-    let own = divided.batches(rules).into_iter().map(|(Batch::Parts(rows) | Batch::Call(rows))| rows);
+    let divided = split_values(&|key| rows.get(key), vec![write], || Ok((step as u128).to_be_bytes()))?;
+    let own =
+        divided.batches(rules).into_iter().map(|(SplitBatch::Parts(rows) | SplitBatch::Call(rows))| rows);
     Ok(own.chain(divided.replaced.iter().map(Parts::removal)).collect())
 }
 
-fn check(rows: &Rows, written: &[Bytes]) -> Result<(), Violation> {
-    let value = whole(&|key| rows.get(key), KEY)?;
+fn check(rows: &MemoryState, written: &[Bytes]) -> Result<(), Violation> {
+    let value = read_split_value(&|key| rows.get(key), KEY)?;
     let bytes = value.as_ref().map_or(0, Bytes::len) as u64;
     if value.is_some_and(|value| !written.contains(&value)) {
         return Err(Violation(format!("nobody has written this value of {bytes} bytes")));
     }
-    if rows.bytes() > bytes + NAME_BYTES_MAX {
+    if rows.bytes() > bytes + REFERENCE_BYTES_MAX {
         return Err(Violation(format!("{} bytes are kept for a value of {bytes}", rows.bytes())));
     }
     Ok(())

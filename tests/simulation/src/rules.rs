@@ -1,12 +1,12 @@
-//! Which rules of the protocol are in force.
+//! Selects the protocol rules that are enabled.
 
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
-/// All rules but one, to see that it is missed.
+/// All rules except at most one. Tests use it to show that each rule is necessary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Without(pub Option<Rule>);
+pub struct WithoutRule(pub Option<Rule>);
 
-impl Rules for Without {
+impl Rules for WithoutRule {
     fn holds(self, rule: Rule) -> bool {
         self.0 != Some(rule)
     }

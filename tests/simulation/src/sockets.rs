@@ -1,117 +1,118 @@
-//! Sockets whose ends their object wants to be told, while its shard changes its owner and what nodes say is late or lost.
-//! Each end is told once, and no message of a socket is carried out after that. [`shardloom_objects::sockets`] decides.
+//! Simulates sockets whose object has asked to be notified when they close, while its shard changes owners
+//! and messages between nodes are delayed or lost. Each close must be reported exactly once, and no message
+//! from the socket may be processed after that. The logic under test is [`shardloom_objects::sockets`].
 
-use shardloom_objects::messages::{Arrived, WAITING, decode};
+use shardloom_objects::messages::{InboxMessage, PENDING, decode};
 use shardloom_objects::rows::WATCHED;
 use shardloom_objects::timers::{SOCKETS, TimerName};
 use shardloom_objects::{Write, sockets};
-use shardloom_protocol::live::{SocketId, SocketTurn};
+use shardloom_protocol::live::{SocketContext, SocketId};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
-use crate::shard_log::{ShardLog, list_of, row_of};
+use crate::rules::WithoutRule;
+use crate::shard_log::{ShardLog, append_number, read_list};
 
 const KEY: &str = "lobby";
-/// The row with the socket of each message that was carried out.
+/// The row that records the socket of each processed message.
 const JOINED: &str = "joined";
-/// Things that happen in a run.
+/// The number of steps in a run.
 const STEPS: usize = 150;
 const SOCKETS_MAX: u64 = 6;
 
-/// What is on its way to the owner.
-enum Packet {
-    Message(SocketTurn),
-    Notice(SocketId),
+/// A message in flight to the owner.
+enum SocketPacket {
+    Message(SocketContext),
+    Closed(SocketId),
 }
 
-/// A socket at its node.
+/// A socket's state on its node.
 #[derive(Clone, Copy, Default)]
 struct Socket {
     is_closed: bool,
     is_watched: bool,
-    /// Whether a message waits for its reply.
+    /// Whether a message is waiting for its reply.
     is_busy: bool,
 }
 
-struct Run {
-    rules: Without,
+struct SocketSimulation {
+    rules: WithoutRule,
     log: ShardLog,
     sockets: [Socket; SOCKETS_MAX as usize],
-    network: Vec<Packet>,
+    network: Vec<SocketPacket>,
 }
 
 /// Runs one seed.
-///
-/// # Errors
-/// One of these promises is broken.
-pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
-    let mut run = Run { rules, log: ShardLog::new(), sockets: Default::default(), network: Vec::new() };
+    let mut sim =
+        SocketSimulation { rules, log: ShardLog::new(), sockets: Default::default(), network: Vec::new() };
     for _ in 0..STEPS {
         let at = random.range(0, SOCKETS_MAX - 1) as usize;
         match random.range(0, 19) {
-            0..=5 => run.send(at),
-            // Also with a message of unknown outcome, and without a notice if its node dies.
-            6 => run.close(at, random.permille(700)),
-            7..=12 if !run.network.is_empty() => {
-                let packet = run.network.swap_remove(random.bits() as usize % run.network.len());
-                run.deliver(packet, &mut random)?;
+            0..=5 => sim.send(at),
+            // A socket may close while a message's outcome is unknown. If its node dies, the owner is not
+            // notified.
+            6 => sim.close(at, random.permille(700)),
+            7..=12 if !sim.network.is_empty() => {
+                let packet = sim.network.swap_remove(random.bits() as usize % sim.network.len());
+                sim.deliver(packet, &mut random)?;
             }
-            13 | 14 => run.look()?,
-            15..=17 => run.log.commit_one(),
-            _ => run.log.change_owner(&mut random),
+            13 | 14 => sim.poll_sockets()?,
+            15..=17 => sim.log.commit_one(),
+            _ => sim.log.change_owner(&mut random),
         }
     }
-    (0..run.sockets.len()).for_each(|at| run.close(at, true));
-    while let Some(packet) = run.network.pop() {
-        run.deliver(packet, &mut random)?;
+    (0..sim.sockets.len()).for_each(|at| sim.close(at, true));
+    while let Some(packet) = sim.network.pop() {
+        sim.deliver(packet, &mut random)?;
     }
-    run.look()?;
+    sim.poll_sockets()?;
     for socket in (0..SOCKETS_MAX).map(|number| SocketId(number.into())) {
-        let has_asked = list_of(run.log.rows(), JOINED).contains(&(socket.0 as u64));
-        match run.ends_told(socket)? {
-            told if told == usize::from(has_asked) => {}
-            told => return Err(Violation(format!("the end of socket {} is told {told} times", socket.0))),
+        let has_joined = read_list(sim.log.rows(), JOINED).contains(&(socket.0 as u64));
+        match sim.count_close_reports(socket)? {
+            count if count == usize::from(has_joined) => {}
+            count => return Err(Violation(format!("the end of socket {} is told {count} times", socket.0))),
         }
     }
     Ok(())
 }
 
-impl Run {
+impl SocketSimulation {
     fn send(&mut self, at: usize) {
         let Socket { is_closed: false, is_watched, is_busy: is_busy @ false } = &mut self.sockets[at] else {
             return;
         };
         *is_busy = true;
-        let turn = SocketTurn { socket: SocketId(at as u128), node: NodeId(1), is_watched: *is_watched };
-        self.network.push(Packet::Message(turn));
+        let message =
+            SocketContext { socket: SocketId(at as u128), node: NodeId(1), is_watched: *is_watched };
+        self.network.push(SocketPacket::Message(message));
     }
 
-    fn close(&mut self, at: usize, is_noticed: bool) {
-        if !std::mem::replace(&mut self.sockets[at].is_closed, true) && is_noticed {
-            self.network.push(Packet::Notice(SocketId(at as u128)));
+    fn close(&mut self, at: usize, notify_owner: bool) {
+        if !std::mem::replace(&mut self.sockets[at].is_closed, true) && notify_owner {
+            self.network.push(SocketPacket::Closed(SocketId(at as u128)));
         }
     }
 
-    fn deliver(&mut self, packet: Packet, random: &mut Random) -> Result<(), Violation> {
-        let turn = match packet {
-            Packet::Notice(socket) => return self.end(&[socket], None),
-            Packet::Message(turn) => turn,
+    fn deliver(&mut self, packet: SocketPacket, random: &mut Random) -> Result<(), Violation> {
+        let message = match packet {
+            SocketPacket::Closed(socket) => return self.report_closed(&[socket], None),
+            SocketPacket::Message(message) => message,
         };
-        let (at, rows) = (turn.socket.0 as usize, self.log.rows());
-        if !sockets::is_open(rows, KEY, turn)? {
+        let (at, rows) = (message.socket.0 as usize, self.log.rows());
+        if !sockets::is_open(rows, KEY, message)? {
             return Ok(());
         }
-        if self.ends_told(turn.socket)? > 0 {
+        if self.count_close_reports(message.socket)? > 0 {
             return Err(Violation(format!("a message of socket {at} is carried out after its end")));
         }
-        let mut batch = sockets::watched(self.rules, rows, (KEY, turn), ("left", 0))?;
-        batch.push(row_of(rows, JOINED, at as u64));
+        let mut batch = sockets::watch(self.rules, rows, (KEY, message), ("left", 0))?;
+        batch.push(append_number(rows, JOINED, at as u64));
         self.log.write(batch);
-        // Else no reply comes, and the socket sends nothing more.
+        // Otherwise no reply arrives, and the socket sends nothing more.
         if random.permille(800) {
             self.log.commit_all();
             self.sockets[at] = Socket { is_watched: true, is_busy: false, ..self.sockets[at] };
@@ -119,19 +120,19 @@ impl Run {
         Ok(())
     }
 
-    /// The key's timer fires, if it has one.
-    fn look(&mut self) -> Result<(), Violation> {
+    /// Fires the key's timer, if it has one.
+    fn poll_sockets(&mut self) -> Result<(), Violation> {
         let rows = self.log.rows();
         if (TimerName { key: KEY, name: SOCKETS }).read(rows)?.is_none() {
             return Ok(());
         }
-        let all = sockets::all(rows, KEY)?.into_iter().map(|(socket, _)| socket);
-        let found: Vec<SocketId> = all.filter(|socket| self.sockets[socket.0 as usize].is_closed).collect();
-        self.end(&found, Some(sockets::looked(rows, KEY, &found, 0)?))
+        let all = sockets::list_watched(rows, KEY)?.into_iter().map(|(socket, _)| socket);
+        let closed: Vec<SocketId> = all.filter(|socket| self.sockets[socket.0 as usize].is_closed).collect();
+        self.report_closed(&closed, Some(sockets::reschedule_poll(rows, KEY, &closed, 0)?))
     }
 
-    fn end(&mut self, ended: &[SocketId], alarm: Option<Write>) -> Result<(), Violation> {
-        let mut batch = sockets::ended(self.log.rows(), KEY, ended, 0)?.writes;
+    fn report_closed(&mut self, closed: &[SocketId], alarm: Option<Write>) -> Result<(), Violation> {
+        let mut batch = sockets::notify_closed(self.log.rows(), KEY, closed, 0)?.writes;
         if !self.rules.holds(Rule::EndWithItsRow) {
             self.log.write(batch.extract_if(.., |write| !write.key.starts_with(&WATCHED)).collect());
         }
@@ -140,9 +141,10 @@ impl Run {
         Ok(())
     }
 
-    fn ends_told(&self, socket: SocketId) -> Result<usize, Violation> {
-        let messages = self.log.rows().0.iter().filter(|(row, _)| row[0] == WAITING);
-        let messages = messages.map(|(_, message)| decode(message)).collect::<Result<Vec<Arrived>, _>>()?;
+    fn count_close_reports(&self, socket: SocketId) -> Result<usize, Violation> {
+        let messages = self.log.rows().0.iter().filter(|(row, _)| row[0] == PENDING);
+        let messages =
+            messages.map(|(_, message)| decode(message)).collect::<Result<Vec<InboxMessage>, _>>()?;
         Ok(messages.iter().filter(|message| message.sender() == Some(sockets::sender(socket))).count())
     }
 }

@@ -1,6 +1,6 @@
-//! Tasks of one shard that run guests' calls, while workloads are undeployed and deployed, the shard comes and
-//! goes, and tasks are evicted: a guest that adds one to what it reads must count each call. One workload keeps
-//! its state by shard, the other has two objects.
+//! Simulates the tasks that run calls on one shard, while workloads are undeployed and redeployed, the shard
+//! is gained and lost, and tasks are evicted. A guest that increments a counter must count every call. One
+//! workload uses shard scope, and the other has two objects.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
@@ -8,64 +8,61 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use shardloom_sharding::ids::Epoch;
-use shardloom_sharding::tasks::{TaskName, TaskQueue, Tasks};
+use shardloom_sharding::tasks::{ShardTasks, TaskName, TaskQueue};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
-/// What has a state of its own: a workload, and two objects of another.
+/// The holders of separate state: one workload, and two objects of another.
 const OWNERS: [(&str, Option<&str>); 3] = [("a", None), ("b", Some("x")), ("b", Some("y"))];
-/// Calls that wait in a task's queue at most.
+/// The maximum number of calls in a task's queue.
 const QUEUE_MAX: usize = 3;
-/// Things that happen in a run.
+/// The number of steps in a run.
 const STEPS: usize = 300;
 
-/// A task: its calls, by the epochs they were taken under, and what the running one has read.
+/// A task's queued calls, as the epochs in which they were accepted, and the value that its running call has
+/// read.
 #[derive(Debug, Default)]
-struct Running {
+struct TaskState {
     waiting: VecDeque<Epoch>,
     call: Option<(Epoch, u64)>,
 }
 
 #[derive(Clone, Debug)]
-struct Queue(Rc<RefCell<Running>>);
+struct SharedTaskQueue(Rc<RefCell<TaskState>>);
 
-impl TaskQueue for Queue {
+impl TaskQueue for SharedTaskQueue {
     type Call = Epoch;
 
     fn add(&self, epoch: Epoch) -> bool {
         let mut running = self.0.borrow_mut();
-        let has_room = running.waiting.len() < QUEUE_MAX;
-        if has_room {
+        let has_capacity = running.waiting.len() < QUEUE_MAX;
+        if has_capacity {
             running.waiting.push_back(epoch);
         }
-        has_room
+        has_capacity
     }
 
-    fn has_ended(&self) -> bool {
+    fn has_exited(&self) -> bool {
         false
     }
 }
 
-/// A task as it was begun.
 #[derive(Clone, Debug)]
-struct Begun {
+struct StartedTask {
     name: Arc<str>,
     epoch: Epoch,
-    queue: Queue,
+    queue: SharedTaskQueue,
 }
 
-/// Runs one seed.
-///
-/// # Errors
-/// A call that was answered is not counted.
-pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
+/// Runs one seed. Fails if an acknowledged call is not counted.
+pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
-    let mut tasks: Tasks<Queue, Without> = Tasks::with_rules(rules);
-    // Every task that was ever begun, with whose calls it runs: one that has lost its place goes on with what it
-    // has.
-    let mut begun: Vec<(usize, Begun)> = Vec::new();
+    let mut tasks: ShardTasks<SharedTaskQueue, WithoutRule> = ShardTasks::with_rules(rules);
+    // Every task ever started, with its index in `OWNERS`. A task that has been removed from `tasks` still
+    // runs its queued calls.
+    let mut started: Vec<(usize, StartedTask)> = Vec::new();
     let (mut epoch, mut deployed) = (Epoch(1), BTreeSet::from(["a", "b"]));
     let (mut state, mut answered) = ([0; OWNERS.len()], [0; OWNERS.len()]);
     for step in 0..STEPS {
@@ -73,25 +70,26 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
         let (workload, object) = OWNERS[owner];
         match random.range(0, 99) {
             0..30 if deployed.contains(workload) => {
-                let begin = |name: &Arc<str>| {
-                    let queue = Queue(Rc::default());
-                    begun.push((owner, Begun { name: Arc::clone(name), epoch, queue: queue.clone() }));
+                let start = |name: &Arc<str>| {
+                    let queue = SharedTaskQueue(Rc::default());
+                    started
+                        .push((owner, StartedTask { name: Arc::clone(name), epoch, queue: queue.clone() }));
                     queue
                 };
                 let name = match object {
                     None => TaskName::workload(workload),
                     Some(key) => TaskName::object(workload, key),
                 };
-                tasks.give(&name, epoch, step as u64, epoch, begin);
+                tasks.submit(&name, epoch, step as u64, epoch, start);
             }
-            30..85 if !begun.is_empty() => {
-                let (owner, task) = random.pick(&begun).clone();
+            30..85 if !started.is_empty() => {
+                let (owner, task) = random.pick(&started).clone();
                 let mut running = task.queue.0.borrow_mut();
-                let Some((under, read)) = running.call.take() else {
-                    running.call = running.waiting.pop_front().map(|under| (under, state[owner]));
+                let Some((call_epoch, read)) = running.call.take() else {
+                    running.call = running.waiting.pop_front().map(|call_epoch| (call_epoch, state[owner]));
                     continue;
                 };
-                if under == epoch {
+                if call_epoch == epoch {
                     state[owner] = read + 1;
                     answered[owner] += 1;
                 }
@@ -106,9 +104,9 @@ pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
             96..98 => {
                 tasks.evict(step as u64);
             }
-            // A node reads the control log when it comes to that.
+            // A node applies the control log after an arbitrary delay.
             _ => {
-                tasks.keep(|name: &str, newest: Epoch| deployed.contains(name) && newest >= epoch);
+                tasks.retain_needed(|name: &str, newest: Epoch| deployed.contains(name) && newest >= epoch);
             }
         }
         if state != answered {

@@ -1,121 +1,132 @@
-//! Timers and messages of one shard, on the product's own rows and [`Turns`]. The owner changes and loses what is
-//! not committed; looks, runs and news of writes are late, overtake each other or fail; one clock is wrong, and all
-//! of them step. Each timer must fire once in effect and never early, and when faults end all that is due must run.
+//! Simulates the timers and messages of one shard, using the production rows and [`TimerScheduler`].
+//!
+//! The owner changes and loses uncommitted writes. Scans, runs and write notifications are delayed, reordered
+//! or fail. One clock is wrong, and all clocks jump. Each timer must fire exactly once and never early, and
+//! all due timers must run after faults end.
 
 use std::collections::VecDeque;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use shardloom_objects::memory::Rows;
-use shardloom_objects::messages::Arrived;
-use shardloom_objects::timers::{MESSAGES, Timer, TimerName, due_row, with_index};
-use shardloom_objects::turns::{Command, Event, Place, RETRY_MS, Turns};
+use shardloom_objects::memory::MemoryState;
+use shardloom_objects::messages::InboxMessage;
+use shardloom_objects::timer_scheduler::{
+    RETRY_MS, SchedulerCommand, SchedulerEvent, TimerScheduler, WorkloadShard,
+};
+use shardloom_objects::timers::{MESSAGES, Timer, TimerName, parse_due_row, with_index};
 use shardloom_objects::{Write, inbox};
-use shardloom_sharding::cluster_time::agreed;
+use shardloom_sharding::cluster_time::median;
 use shardloom_sharding::ids::ShardId;
-use shardloom_sharding::timers::{Run, Schedule, in_order};
+use shardloom_sharding::timers::{RunOutcome, Schedule, order_writes};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
 const KEYS: [&str; 4] = ["a", "ab", "b", "c"];
-/// The timers of each key.
+/// The timer names of each key.
 const NAMES: [&str; 3] = ["x", "y", "z"];
-/// Runs at once: fewer than there are keys.
+/// The maximum number of concurrent runs, which is less than the number of keys.
 const RUNS_MAX: usize = 2;
-/// Members of the cluster, each with a clock.
+/// The number of cluster members, each with its own clock.
 const MEMBERS: usize = 3;
-/// By how many milliseconds right clocks differ from the true time at most.
+/// The maximum difference between a correct clock and the true time.
 const SKEW_MS: u64 = 5;
-/// By how many the wrong one does.
-const WRONG_MS: u64 = 3_600_000;
-/// Things that happen in a run before faults end, at most; and things that may follow from one tick after that.
+/// The difference between the faulty clock and the true time.
+const FAULTY_SKEW_MS: u64 = 3_600_000;
+/// The maximum number of steps before faults end, and of steps that may follow from one tick afterwards.
 const STEPS_MAX: u64 = 800;
 
-/// What is under way on the owner.
-enum Pending {
-    Command(Command),
-    Event(Event),
-    /// News that a timer was written with this date.
+/// An operation in progress on the owner.
+enum TimerOperation {
+    Command(SchedulerCommand),
+    Event(SchedulerEvent),
+    /// A notification that a timer was written with this due time.
     Written(u64),
 }
 
-struct World {
-    rules: Without,
+struct TimerSimulation {
+    rules: WithoutRule,
     random: Random,
-    place: Place,
-    /// What right clocks show, and what each member's shows more.
+    location: WorkloadShard,
+    /// The true time, and the offset of each member's clock from it.
     now: u64,
-    ahead: [i64; MEMBERS],
+    clock_offsets: [i64; MEMBERS],
     owner: usize,
-    /// By how much the owner's time is ahead.
-    counted: i64,
-    /// The state after each batch that may still be lost; the first one is committed.
-    log: VecDeque<Rows>,
-    turns: Turns,
-    pending: Vec<Pending>,
-    /// Keys whose runs are not answered yet.
+    /// The offset of the owner's cluster time from the true time.
+    owner_offset: i64,
+    /// The committed rows, followed by the rows after each uncommitted batch.
+    log: VecDeque<MemoryState>,
+    scheduler: TimerScheduler,
+    pending: Vec<TimerOperation>,
+    /// Keys with a run in flight.
     running: Vec<String>,
-    /// Of a thousand looks and runs, how many fail.
-    failing: u64,
+    /// The failure rate of scans and runs.
+    failure_permille: u64,
 }
 
-impl World {
-    fn new(rules: Without, seed: u64) -> World {
+impl TimerSimulation {
+    fn new(rules: WithoutRule, seed: u64) -> TimerSimulation {
         let mut random = Random::new(seed);
-        let mut ahead = [0; MEMBERS].map(|_: i64| random.range(0, 2 * SKEW_MS) as i64 - SKEW_MS as i64);
-        ahead[0] = *random.pick(&[0, WRONG_MS as i64, -(WRONG_MS as i64)]);
-        World {
+        let mut clock_offsets =
+            [0; MEMBERS].map(|_: i64| random.range(0, 2 * SKEW_MS) as i64 - SKEW_MS as i64);
+        clock_offsets[0] = *random.pick(&[0, FAULTY_SKEW_MS as i64, -(FAULTY_SKEW_MS as i64)]);
+        TimerSimulation {
             rules,
-            failing: *random.pick(&[0, 50, 300]),
+            failure_permille: *random.pick(&[0, 50, 300]),
             random,
-            place: Place { shard: ShardId(0), workload: "w".into() },
-            now: 2 * STEPS_MAX * WRONG_MS,
-            ahead,
+            location: WorkloadShard { shard: ShardId(0), workload: "w".into() },
+            now: 2 * STEPS_MAX * FAULTY_SKEW_MS,
+            clock_offsets,
             owner: 0,
-            counted: 0,
-            log: VecDeque::from([Rows::default()]),
-            turns: Turns::new(RUNS_MAX),
+            owner_offset: 0,
+            log: VecDeque::from([MemoryState::default()]),
+            scheduler: TimerScheduler::new(RUNS_MAX),
             pending: Vec::new(),
             running: Vec::new(),
         }
     }
 
     fn time(&self) -> u64 {
-        self.now.saturating_add_signed(self.counted)
+        self.now.saturating_add_signed(self.owner_offset)
     }
 
-    fn rows(&self) -> &Rows {
+    fn rows(&self) -> &MemoryState {
         &self.log[self.log.len() - 1]
     }
 
-    /// The owner hears so many clocks, its own first.
-    fn ask(&mut self, clocks: usize, counted: Option<u64>) -> Result<()> {
-        let shown = |next| self.now.saturating_add_signed(self.ahead[(self.owner + next) % MEMBERS]);
-        let told: Vec<u64> = (0..clocks).map(shown).collect();
-        let time = agreed(self.rules, MEMBERS, &told, counted).context("a majority tells no time")?;
-        self.counted = time as i64 - self.now as i64;
-        ensure!(self.counted.unsigned_abs() <= SKEW_MS, "the owner's time is off by {} ms", self.counted);
+    /// Updates the owner's cluster time from `clocks` clock readings, starting with its own.
+    fn sync_clock(&mut self, clocks: usize, current: Option<u64>) -> Result<()> {
+        let read_clock =
+            |next| self.now.saturating_add_signed(self.clock_offsets[(self.owner + next) % MEMBERS]);
+        let readings: Vec<u64> = (0..clocks).map(read_clock).collect();
+        let time = median(self.rules, MEMBERS, &readings, current).context("a majority tells no time")?;
+        self.owner_offset = time as i64 - self.now as i64;
+        ensure!(
+            self.owner_offset.unsigned_abs() <= SKEW_MS,
+            "the owner's time is off by {} ms",
+            self.owner_offset
+        );
         Ok(())
     }
 
-    /// Another node owns the shard, with as much as it has of what was not committed.
-    fn pass_on(&mut self) -> Result<()> {
+    /// Fails over to a new owner, which has a random prefix of the uncommitted batches.
+    fn change_owner(&mut self) -> Result<()> {
         self.log.truncate(self.random.range(1, self.log.len() as u64) as usize);
-        (self.turns, self.pending, self.running) = (Turns::new(RUNS_MAX), Vec::new(), Vec::new());
+        (self.scheduler, self.pending, self.running) =
+            (TimerScheduler::new(RUNS_MAX), Vec::new(), Vec::new());
         self.owner = self.random.range(1, MEMBERS as u64) as usize % MEMBERS;
-        self.ask(MEMBERS, None)?;
-        self.turns.open(&self.place, self.time());
+        self.sync_clock(MEMBERS, None)?;
+        self.scheduler.open(&self.location, self.time());
         Ok(())
     }
 
     fn write(&mut self, writes: Vec<Write>) -> Result<()> {
         let mut rows = self.rows().clone();
         let writes = with_index(&rows, writes)?;
-        let dates =
-            writes.iter().filter(|write| write.value.is_some()).filter_map(|write| due_row(&write.key));
-        self.pending.extend(dates.map(|(due, _)| Pending::Written(due)));
+        let due_rows =
+            writes.iter().filter(|write| write.value.is_some()).filter_map(|write| parse_due_row(&write.key));
+        self.pending.extend(due_rows.map(|(due, _)| TimerOperation::Written(due)));
         rows.apply(writes);
         self.log.push_back(rows);
         Ok(())
@@ -131,82 +142,95 @@ impl World {
         Timer::new(schedule, String::new(), Bytes::new())
     }
 
-    /// A queued timer has its key's turn.
+    /// Runs a queued timer that has reached the front of its key's queue.
     fn fire(&mut self, name: TimerName<'_>) -> Result<()> {
         let (rules, time) = (self.rules, self.time());
         let Some(timer) = name.read(self.rows())?.filter(|timer| timer.fires(rules, name.name, time)) else {
             return Ok(());
         };
-        let fails = self.random.permille(self.failing);
-        let run = if fails { *self.random.pick(&[Run::Failed, Run::Refused]) } else { Run::Done };
+        let fails = self.random.permille(self.failure_permille);
+        let run = if fails {
+            *self.random.pick(&[RunOutcome::Failed, RunOutcome::Rejected])
+        } else {
+            RunOutcome::Done
+        };
         if name.name == MESSAGES {
             let (number, message) =
                 inbox::next(rules, self.rows(), name.key)?.context("a turn without a message")?;
-            return self
-                .write(inbox::tried(self.rows(), (name.key, number, &message), (run, None), time)?.writes);
+            return self.write(
+                inbox::record_attempt(self.rows(), (name.key, number, &message), (run, None), time)?.writes,
+            );
         }
         if let Schedule { due: Some(due), every: None, tries: 0, .. } = timer.schedule {
             ensure!(due <= self.now + SKEW_MS, "{name:?} fires {} ms early", due - self.now);
         }
-        let next = timer.after(run, None, time);
-        let again = (run == Run::Done && self.random.permille(300)).then(|| self.new_timer());
-        let by_guest = again.as_ref().map(|again| name.write(Some(again))).transpose()?;
-        self.write(in_order(rules, name.write(next.as_ref())?, by_guest))?;
-        let stands = name.read(self.rows())?;
-        ensure!(again.is_none() || stands == again, "{name:?} was set again, and is lost");
-        let fires_again = stands.is_some_and(|timer| timer.fires(Without(None), name.name, time));
-        ensure!(again.is_some() || !fires_again, "{name:?} fires twice");
+        let next = timer.after_run(run, None, time);
+        let rescheduled = (run == RunOutcome::Done && self.random.permille(300)).then(|| self.new_timer());
+        let by_guest = rescheduled.as_ref().map(|rescheduled| name.write(Some(rescheduled))).transpose()?;
+        self.write(order_writes(rules, name.write(next.as_ref())?, by_guest))?;
+        let stored = name.read(self.rows())?;
+        ensure!(rescheduled.is_none() || stored == rescheduled, "{name:?} was set again, and is lost");
+        let fires_again = stored.is_some_and(|timer| timer.fires(WithoutRule(None), name.name, time));
+        ensure!(rescheduled.is_some() || !fires_again, "{name:?} fires twice");
         Ok(())
     }
 
-    fn step(&mut self, event: Event) -> Result<()> {
-        let key_of = |row: &Bytes| due_row(row).map(|(_, name)| name.key.to_owned()).unwrap_or_default();
-        if let Event::Ran(_, row) | Event::NotRun(_, row) = &event {
+    fn step(&mut self, event: SchedulerEvent) -> Result<()> {
+        let key_of =
+            |row: &Bytes| parse_due_row(row).map(|(_, name)| name.key.to_owned()).unwrap_or_default();
+        if let SchedulerEvent::RunDone(_, row) | SchedulerEvent::RunFailed(_, row) = &event {
             self.running.retain(|key| *key != key_of(row));
         }
         let mut commands = Vec::new();
-        self.turns.step(self.time(), event, &mut commands);
+        self.scheduler.step(self.time(), event, &mut commands);
         for command in commands {
-            if let Command::Run(_, row) = &command {
-                let has_room = self.running.len() < RUNS_MAX && !self.running.contains(&key_of(row));
-                ensure!(has_room, "{row:?} runs beside {:?}", self.running);
+            if let SchedulerCommand::Run(_, row) = &command {
+                let has_capacity = self.running.len() < RUNS_MAX && !self.running.contains(&key_of(row));
+                ensure!(has_capacity, "{row:?} runs beside {:?}", self.running);
                 self.running.push(key_of(row));
             }
-            self.pending.push(Pending::Command(command));
+            self.pending.push(TimerOperation::Command(command));
         }
         Ok(())
     }
 
-    /// Anything that is under way comes one step further. A tick comes only when it was asked for.
-    fn go_on(&mut self) -> Result<bool> {
-        if self.turns.next_date().is_some_and(|date| date <= self.time()) {
-            self.step(Event::Tick)?;
+    /// Advances a random pending operation by one step. A tick is delivered only if the scheduler requested
+    /// one.
+    fn advance_operation(&mut self) -> Result<bool> {
+        if self.scheduler.next_wakeup().is_some_and(|due_time| due_time <= self.time()) {
+            self.step(SchedulerEvent::Tick)?;
         }
         let Some(last) = self.pending.len().checked_sub(1) else { return Ok(false) };
-        let fails = self.random.permille(self.failing);
+        let fails = self.random.permille(self.failure_permille);
         let event = match self.pending.swap_remove(self.random.range(0, last as u64) as usize) {
-            Pending::Written(due) => {
-                self.turns.note(&self.place, due);
+            TimerOperation::Written(due) => {
+                self.scheduler.notify_write(&self.location, due);
                 return Ok(true);
             }
-            Pending::Event(event) => return self.step(event).map(|()| true),
-            Pending::Command(Command::Look(place, look)) if fails => Event::NotLooked(place, look),
-            Pending::Command(Command::Look(place, look)) => {
-                let page = look.read(self.rows(), self.time())?;
-                Event::Looked(place, look, page)
+            TimerOperation::Event(event) => return self.step(event).map(|()| true),
+            TimerOperation::Command(SchedulerCommand::Scan(location, scan)) if fails => {
+                SchedulerEvent::ScanFailed(location, scan)
             }
-            Pending::Command(Command::Run(place, row)) => {
+            TimerOperation::Command(SchedulerCommand::Scan(location, scan)) => {
+                let page = scan.read(self.rows(), self.time())?;
+                SchedulerEvent::ScanDone(location, scan, page)
+            }
+            TimerOperation::Command(SchedulerCommand::Run(location, row)) => {
                 if !fails || self.random.permille(500) {
-                    self.fire(due_row(&row).context("a run of no timer")?.1)?;
+                    self.fire(parse_due_row(&row).context("a run of no timer")?.1)?;
                 }
-                if fails { Event::NotRun(place, row) } else { Event::Ran(place, row) }
+                if fails {
+                    SchedulerEvent::RunFailed(location, row)
+                } else {
+                    SchedulerEvent::RunDone(location, row)
+                }
             }
         };
-        self.pending.push(Pending::Event(event));
+        self.pending.push(TimerOperation::Event(event));
         Ok(true)
     }
 
-    fn happen(&mut self) -> Result<()> {
+    fn run_random_step(&mut self) -> Result<()> {
         let name = TimerName { key: self.random.pick::<&str>(&KEYS), name: self.random.pick::<&str>(&NAMES) };
         match self.random.range(0, 299) {
             0..24 => {
@@ -215,45 +239,48 @@ impl World {
             }
             24..36 => {
                 let (method, headers, body) = (String::new(), Vec::new(), Bytes::new());
-                let message = Arrived { from: None, method, headers, body, ticket: None, trouble: None };
+                let message = InboxMessage { from: None, method, headers, body, ticket: None, trouble: None };
                 self.write(
-                    inbox::keep(self.rows(), vec![(name.key.to_owned(), message)], self.time())?.writes,
+                    inbox::enqueue(self.rows(), vec![(name.key.to_owned(), message)], self.time())?.writes,
                 )?;
             }
             36..60 => self.now += self.random.range(1, 300),
-            // More is committed.
+            // Commit more batches.
             60..70 => drop(self.log.drain(..self.log.len() / 2)),
-            70..73 => self.ask(MEMBERS - 1, Some(self.time()))?,
-            73 => self.now += *self.random.pick(&[2_000, WRONG_MS]),
+            70..73 => self.sync_clock(MEMBERS - 1, Some(self.time()))?,
+            73 => self.now += *self.random.pick(&[2_000, FAULTY_SKEW_MS]),
             74 => {
-                self.now -= *self.random.pick(&[2_000, WRONG_MS]);
-                self.turns.open(&self.place, self.time());
+                self.now -= *self.random.pick(&[2_000, FAULTY_SKEW_MS]);
+                self.scheduler.open(&self.location, self.time());
             }
-            75 => self.pass_on()?,
-            _ => drop(self.go_on()?),
+            75 => self.change_owner()?,
+            _ => drop(self.advance_operation()?),
         }
         Ok(())
     }
 
-    /// Without further faults, nothing that fires is left after the pause of one retry.
+    /// Runs without faults. No due timer may remain after one retry delay.
     fn settle(&mut self) -> Result<()> {
-        self.failing = 0;
+        self.failure_permille = 0;
         for _ in 0..2 {
             self.now += RETRY_MS;
             let mut steps = 0;
-            while self.go_on()? {
+            while self.advance_operation()? {
                 steps += 1;
                 ensure!(steps < STEPS_MAX, "the owner never comes to rest");
             }
         }
-        for (_, name) in self.rows().0.keys().filter_map(|row| due_row(row)) {
+        for (_, name) in self.rows().0.keys().filter_map(|row| parse_due_row(row)) {
             let timer = name.read(self.rows())?.context("a date without its timer")?;
-            ensure!(!timer.fires(Without(None), name.name, self.time()), "{name:?} stands still: {timer:?}");
+            ensure!(
+                !timer.fires(WithoutRule(None), name.name, self.time()),
+                "{name:?} stands still: {timer:?}"
+            );
         }
         for key in KEYS {
-            let has_turn = TimerName { key, name: MESSAGES }.read(self.rows())?.is_some();
+            let is_scheduled = TimerName { key, name: MESSAGES }.read(self.rows())?.is_some();
             ensure!(
-                has_turn == inbox::next(self.rules, self.rows(), key)?.is_some(),
+                is_scheduled == inbox::next(self.rules, self.rows(), key)?.is_some(),
                 "messages for {key} have no turn"
             );
         }
@@ -261,18 +288,15 @@ impl World {
     }
 
     fn run(&mut self) -> Result<()> {
-        self.pass_on()?;
+        self.change_owner()?;
         for step in 0..self.random.range(1, STEPS_MAX) {
-            self.happen().with_context(|| format!("step {step}"))?;
+            self.run_random_step().with_context(|| format!("step {step}"))?;
         }
         self.settle().context("after the last fault")
     }
 }
 
-/// Runs one seed.
-///
-/// # Errors
-/// A timer has fired twice or too early, is lost, or stands still.
-pub fn run(rules: Without, seed: u64) -> Result<(), Violation> {
-    World::new(rules, seed).run().map_err(|error| Violation(format!("{error:#}")))
+/// Runs one seed. Fails if a timer fires twice or too early, is lost, or stalls.
+pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+    TimerSimulation::new(rules, seed).run().map_err(|error| Violation(format!("{error:#}")))
 }

@@ -1,34 +1,34 @@
-//! The lines of `ARCHITECTURE.md` that say which crate depends on which, made from the manifests.
+//! Checks the crate dependency list in `ARCHITECTURE.md` against the manifests.
 
 use std::collections::BTreeSet;
 
 use crate::Tree;
 use crate::layers::dependencies;
 
-/// The page with the lines.
 const PAGE: &str = "ARCHITECTURE.md";
-/// How the block with the lines begins. It ends with the next fence.
+/// The start of the dependency block, which ends at the next fence.
 const OPENING: &str = "```text\ncrate      depends on\n";
 const FENCE: &str = "```";
 
-/// The right block, if the page has another one or none.
+/// Reports the expected block if the page has a different one or none.
 pub fn outdated(tree: &Tree) -> Vec<String> {
-    let right = block(tree);
-    if tree.text(PAGE).is_some_and(|page| page.contains(&right)) {
+    let expected = format_block(tree);
+    if tree.text(PAGE).is_some_and(|page| page.contains(&expected)) {
         return Vec::new();
     }
-    vec![format!("{PAGE} does not have the dependencies of the manifests. They are:\n\n{right}")]
+    vec![format!("{PAGE} does not have the dependencies of the manifests. They are:\n\n{expected}")]
 }
 
-/// One line for each crate of the runtime, from those that need least to those that need most.
-fn block(tree: &Tree) -> String {
+/// Formats one line per runtime crate, ordered by number of dependencies.
+fn format_block(tree: &Tree) -> String {
     let mut crates = Vec::new();
     for (folder, manifest) in tree.manifests() {
         let Some(name) = folder.strip_prefix("runtime/").filter(|name| !name.contains('/')) else { continue };
         let all = dependencies(manifest);
-        let ours: BTreeSet<&str> = all.iter().filter_map(|one| one.strip_prefix("shardloom-")).collect();
-        let count = ours.len();
-        let list = if count == 0 { "-".to_owned() } else { Vec::from_iter(ours).join(" ") };
+        let internal: BTreeSet<&str> =
+            all.iter().filter_map(|dependency| dependency.strip_prefix("shardloom-")).collect();
+        let count = internal.len();
+        let list = if count == 0 { "-".to_owned() } else { Vec::from_iter(internal).join(" ") };
         crates.push((count, format!("{name:<10} {list}\n")));
     }
     crates.sort();
@@ -40,10 +40,10 @@ fn block(tree: &Tree) -> String {
 mod tests {
     use super::*;
 
-    const RIGHT: &str = "```text\ncrate      depends on\nstore      -\napi        store\n```";
+    const EXPECTED: &str = "```text\ncrate      depends on\nstore      -\napi        store\n```";
 
     fn check(page: &str) -> Vec<String> {
-        outdated(&Tree::of(&[
+        outdated(&Tree::from_files(&[
             (PAGE, page),
             ("runtime/api/Cargo.toml", "[dependencies]\nserde = '1'\nshardloom-store = '1'"),
             ("runtime/store/Cargo.toml", ""),
@@ -52,13 +52,13 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_differs_from_the_manifests_is_told_the_right_lines() {
-        assert_eq!(check(&format!("# Map\n\n{RIGHT}\n\nMore.")), Vec::<String>::new());
-        let lacking = RIGHT.replace("api        store", "api        -");
-        let surplus = RIGHT.replace("store\n```", "store\ngone       api\n```");
-        for page in [lacking.as_str(), surplus.as_str(), ""] {
-            let wrong = check(page);
-            assert!(wrong.len() == 1 && wrong[0].ends_with(RIGHT), "{wrong:?}");
+    fn outdated_page_reports_expected_block() {
+        assert_eq!(check(&format!("# Map\n\n{EXPECTED}\n\nMore.")), Vec::<String>::new());
+        let missing = EXPECTED.replace("api        store", "api        -");
+        let extra = EXPECTED.replace("store\n```", "store\ngone       api\n```");
+        for page in [missing.as_str(), extra.as_str(), ""] {
+            let violation = check(page);
+            assert!(violation.len() == 1 && violation[0].ends_with(EXPECTED), "{violation:?}");
         }
     }
 }

@@ -1,47 +1,46 @@
-//! Modules of one crate that need each other, at any level.
+//! Finds dependency cycles between the modules of a crate, at any level.
 //!
-//! An edge is any path that begins with `crate::`, `super::` or `self::` outside of tests and comments. A
-//! parent may name its children and a child its parent's items; siblings must not name each other in a
-//! circle.
+//! An edge is any path that starts with `crate::`, `super::` or `self::` outside tests and comments. Parents
+//! and children may refer to each other, but siblings must not form a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Tree;
 
-/// Names of modules, from the crate's root.
-type Path = Vec<String>;
-/// For each module that has children: which child names which.
-type Graph = BTreeMap<Path, BTreeMap<String, BTreeSet<String>>>;
+/// A module path, relative to the crate root.
+type ModulePath = Vec<String>;
+/// The dependencies between the children of each module.
+type Graph = BTreeMap<ModulePath, BTreeMap<String, BTreeSet<String>>>;
 
-/// Circles of modules, one line each.
-pub fn circles(tree: &Tree) -> Vec<String> {
-    let mut wrong = Vec::new();
+/// Reports each module cycle on one line.
+pub fn find_cycles(tree: &Tree) -> Vec<String> {
+    let mut violation = Vec::new();
     let crates = tree.manifests().map(|(folder, _)| format!("{folder}/src/"));
     for source in crates {
         for (parent, children) in graph(&modules(tree, &source)) {
-            if let Some(circle) = circle(&children) {
+            if let Some(cycle) = find_cycle(&children) {
                 let inside = parent.iter().map(|name| format!("{name}/")).collect::<String>();
-                wrong.push(format!("{source}{inside}: {}", circle.join(" -> ")));
+                violation.push(format!("{source}{inside}: {}", cycle.join(" -> ")));
             }
         }
     }
-    wrong
+    violation
 }
 
-/// For each module at the top of a crate, the others there that it names.
+/// Returns the dependencies between the top-level modules of a crate.
 pub(crate) fn top_level(tree: &Tree, source: &str) -> BTreeMap<String, BTreeSet<String>> {
-    graph(&modules(tree, source)).remove(&Path::new()).unwrap_or_default()
+    graph(&modules(tree, source)).remove(&ModulePath::new()).unwrap_or_default()
 }
 
-/// The modules in a crate's folder of sources, with their texts.
-fn modules<'t>(tree: &'t Tree, source: &str) -> BTreeMap<Path, &'t str> {
+/// Returns the modules in a crate's source directory, with their source text.
+fn modules<'t>(tree: &'t Tree, source: &str) -> BTreeMap<ModulePath, &'t str> {
     tree.sources().filter_map(|(path, text)| Some((module_path(path.strip_prefix(source)?)?, text))).collect()
 }
 
-/// `a/b.rs` and `a/b/mod.rs` are a::b; roots are the empty path; binaries beside a library are not its
-/// modules.
-fn module_path(file: &str) -> Option<Path> {
-    let mut parts: Path = file.strip_suffix(".rs")?.split('/').map(str::to_owned).collect();
+/// Maps `a/b.rs` and `a/b/mod.rs` to `a::b`, and crate roots to the empty path. Returns `None` for binaries,
+/// which are not modules of the library.
+fn module_path(file: &str) -> Option<ModulePath> {
+    let mut parts: ModulePath = file.strip_suffix(".rs")?.split('/').map(str::to_owned).collect();
     if parts.first().is_some_and(|first| first == "bin") {
         return None;
     }
@@ -54,12 +53,12 @@ fn module_path(file: &str) -> Option<Path> {
     Some(parts)
 }
 
-fn graph(modules: &BTreeMap<Path, &str>) -> Graph {
+fn graph(modules: &BTreeMap<ModulePath, &str>) -> Graph {
     let mut graph = Graph::new();
     for (from, text) in modules {
-        for to in named(text, from) {
-            let shared = from.iter().zip(&to).take_while(|(one, other)| one == other).count();
-            // One of them contains the other: that is no edge between siblings.
+        for to in referenced_paths(text, from) {
+            let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+            // If one module contains the other, this is not an edge between siblings.
             let (Some(source), Some(target)) = (from.get(shared), to.get(shared)) else { continue };
             if modules.contains_key(&to[..=shared]) {
                 let level = graph.entry(from[..shared].to_vec()).or_default();
@@ -70,54 +69,52 @@ fn graph(modules: &BTreeMap<Path, &str>) -> Graph {
     graph
 }
 
-/// The absolute paths that a module's text names.
-fn named(text: &str, module: &Path) -> BTreeSet<Path> {
+/// Returns the absolute paths that a module's source refers to.
+fn referenced_paths(text: &str, module: &ModulePath) -> BTreeSet<ModulePath> {
     let code = without_tests_and_comments(text);
     let mut found = BTreeSet::new();
     for (start, base) in [("crate::", Vec::new()), ("self::", module.clone()), ("super::", parent(module))] {
         for (at, _) in code.match_indices(start) {
             let before = code[..at].chars().next_back();
-            if before.is_some_and(|letter| {
-                letter.is_alphanumeric() || letter == '_' || letter == ':' || letter == '$'
-            }) {
+            if before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':' || c == '$') {
                 continue;
             }
-            follow(&code[at + start.len()..], base.clone(), &mut found);
+            collect_paths(&code[at + start.len()..], base.clone(), &mut found);
         }
     }
     found
 }
 
-fn parent(module: &Path) -> Path {
+fn parent(module: &ModulePath) -> ModulePath {
     module[..module.len().saturating_sub(1)].to_vec()
 }
 
-/// Reads a path, or a tree of them in braces, and notes each end.
-fn follow(rest: &str, mut base: Path, found: &mut BTreeSet<Path>) {
+/// Parses a path or a braced use tree, and adds each leaf to `found`.
+fn collect_paths(rest: &str, mut base: ModulePath, found: &mut BTreeSet<ModulePath>) {
     let rest = rest.trim_start();
     if let Some(list) = rest.strip_prefix('{') {
         for item in items(list) {
-            follow(item, base.clone(), found);
+            collect_paths(item, base.clone(), found);
         }
         return;
     }
-    let end = rest.find(|letter: char| !letter.is_alphanumeric() && letter != '_').unwrap_or(rest.len());
+    let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
     match &rest[..end] {
         "" => {}
         "super" => drop(base.pop()),
         name => base.push(name.to_owned()),
     }
     match rest[end..].strip_prefix("::") {
-        Some(deeper) => follow(deeper, base, found),
+        Some(deeper) => collect_paths(deeper, base, found),
         None => drop(found.insert(base)),
     }
 }
 
-/// The items of a list, up to its closing brace.
+/// Splits a list into its items, up to the closing brace.
 fn items(list: &str) -> Vec<&str> {
     let (mut depth, mut start, mut found) = (0_i32, 0, Vec::new());
-    for (at, letter) in list.char_indices() {
-        match letter {
+    for (at, c) in list.char_indices() {
+        match c {
             '{' => depth += 1,
             '}' if depth == 0 => {
                 found.push(&list[start..at]);
@@ -134,32 +131,33 @@ fn items(list: &str) -> Vec<&str> {
     found
 }
 
-/// Tests come last in a file, and may know more than what they test.
+/// Strips comments and the test module. Tests come last in a file, and may have more dependencies than the
+/// code under test.
 fn without_tests_and_comments(text: &str) -> String {
     let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
     code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
-/// A circle among names, if there is one.
-fn circle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
+/// Returns a cycle in the graph, if there is one.
+fn find_cycle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
     edges.keys().find_map(|start| {
-        // Breadth first, so that the shortest way back is shown.
-        let mut ways = vec![vec![start.clone()]];
+        // Search breadth-first to report the shortest cycle.
+        let mut paths = vec![vec![start.clone()]];
         let mut seen = BTreeSet::new();
-        while !ways.is_empty() {
+        while !paths.is_empty() {
             let mut longer = Vec::new();
-            for way in ways {
-                for next in way.last().and_then(|last| edges.get(last)).into_iter().flatten() {
-                    let way: Vec<String> = way.iter().cloned().chain([next.clone()]).collect();
+            for path in paths {
+                for next in path.last().and_then(|last| edges.get(last)).into_iter().flatten() {
+                    let path: Vec<String> = path.iter().cloned().chain([next.clone()]).collect();
                     if next == start {
-                        return Some(way);
+                        return Some(path);
                     }
                     if seen.insert(next.clone()) {
-                        longer.push(way);
+                        longer.push(path);
                     }
                 }
             }
-            ways = longer;
+            paths = longer;
         }
         None
     })
@@ -171,17 +169,17 @@ mod tests {
 
     fn check(files: &[(&str, &str)]) -> Vec<String> {
         let all: Vec<(&str, &str)> = files.iter().copied().chain([("c/Cargo.toml", "")]).collect();
-        circles(&Tree::of(&all))
+        find_cycles(&Tree::from_files(&all))
     }
 
     #[test]
-    fn two_modules_that_need_each_other_are_found() {
+    fn detects_two_module_cycle() {
         let found = check(&[("c/src/a.rs", "use crate::b::X;"), ("c/src/b.rs", "fn f(_: super::a::Y) {}")]);
         assert_eq!(found, ["c/src/: a -> b -> a"]);
     }
 
     #[test]
-    fn a_circle_through_braces_and_folders_is_found() {
+    fn detects_nested_and_braced_cycles() {
         let found = check(&[
             ("c/src/a/mod.rs", "use crate::{b, z::{One, Two}};"),
             ("c/src/a/x.rs", "use crate::z;"),
@@ -198,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn parents_tests_and_comments_make_no_circle() {
+    fn ignores_parents_tests_and_comments() {
         let found = check(&[
             ("c/src/lib.rs", "use crate::a::X; use self::b::Y;"),
             ("c/src/a.rs", "use crate::Thing; use crate::b::Y;"),

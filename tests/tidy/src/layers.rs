@@ -1,11 +1,12 @@
-//! Which crate may name which: each heavy library in one place, and dependencies that point one way.
+//! Checks crate dependencies: each heavy library is confined to one crate, and the runtime crates are
+//! layered.
 
 use toml::Table;
 
 use crate::Tree;
 
-/// Each heavy library, and the one crate that may name it.
-const HOMES: [(&str, &str); 12] = [
+/// Each heavy library, and the only crate that may depend on it.
+const LIBRARY_OWNERS: [(&str, &str); 12] = [
     ("quinn", "runtime/transport"),
     ("quinn-proto", "runtime/transport"),
     ("rustls", "runtime/transport"),
@@ -20,8 +21,8 @@ const HOMES: [(&str, &str); 12] = [
     ("mdns-sd", "runtime/discovery"),
 ];
 
-/// The crates of the runtime, and for each the others that it may name.
-const MAY_NAME: [(&str, &[&str]); 14] = [
+/// Each runtime crate, and the runtime crates that it may depend on.
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
     ("runtime/objects", &["sharding", "protocol"]),
@@ -55,45 +56,47 @@ const MAY_NAME: [(&str, &[&str]); 14] = [
     ),
 ];
 
-/// Heavy libraries named outside their home.
-pub fn strays(tree: &Tree) -> Vec<String> {
-    let mut wrong = Vec::new();
+/// Reports heavy libraries that are used outside their designated crate.
+pub fn misplaced_libraries(tree: &Tree) -> Vec<String> {
+    let mut violation = Vec::new();
     for (folder, text) in tree.manifests() {
         for name in dependencies(text) {
-            let home = HOMES.iter().find(|(library, _)| is_of(&name, library));
-            if let Some((library, home)) = home.filter(|(_, home)| *home != folder) {
-                wrong.push(format!("{folder}/Cargo.toml names {name}: {library} belongs to {home} alone"));
+            let owner = LIBRARY_OWNERS.iter().find(|(library, _)| belongs_to(&name, library));
+            if let Some((library, owner)) = owner.filter(|(_, owner)| *owner != folder) {
+                violation
+                    .push(format!("{folder}/Cargo.toml names {name}: {library} belongs to {owner} alone"));
             }
         }
     }
-    wrong
+    violation
 }
 
-/// Dependencies within the runtime that point the wrong way.
-pub fn reversals(tree: &Tree) -> Vec<String> {
-    let mut wrong = Vec::new();
+/// Reports dependencies between runtime crates that violate the layering.
+pub fn layering_violations(tree: &Tree) -> Vec<String> {
+    let mut violation = Vec::new();
     for (folder, text) in tree.manifests() {
-        let Some((_, allowed)) = MAY_NAME.iter().find(|(name, _)| *name == folder) else {
+        let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == folder) else {
             if folder.starts_with("runtime/") && folder.matches('/').count() == 1 {
-                wrong.push(format!("{folder} is not in the table of layers: give it a place"));
+                violation.push(format!("{folder} is not in the table of layers: give it a place"));
             }
             continue;
         };
         for name in dependencies(text) {
             if let Some(part) = name.strip_prefix("shardloom-").filter(|part| !allowed.contains(part)) {
-                wrong.push(format!("{folder} must not depend on {part}: dependencies point one way"));
+                violation.push(format!("{folder} must not depend on {part}: dependencies point one way"));
             }
         }
     }
-    wrong
+    violation
 }
 
-/// A library or one of its companions: `wasmtime` and `wasmtime-wasi`.
-fn is_of(name: &str, library: &str) -> bool {
+/// Returns whether `name` is the library or one of its companion crates, such as `wasmtime-wasi` for
+/// `wasmtime`.
+fn belongs_to(name: &str, library: &str) -> bool {
     name == library || (library == "wasmtime" && name.starts_with("wasmtime-"))
 }
 
-/// Every name in every dependency section of a manifest.
+/// Returns the package names in all dependency sections of a manifest.
 pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     let Ok(manifest) = manifest.parse::<Table>() else { return Vec::new() };
     let mut found = Vec::new();
@@ -109,7 +112,9 @@ pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     };
     collect(&manifest);
     let targets = manifest.get("target").and_then(|targets| targets.as_table());
-    for target in targets.into_iter().flat_map(|targets| targets.values()).filter_map(|one| one.as_table()) {
+    for target in
+        targets.into_iter().flat_map(|targets| targets.values()).filter_map(|config| config.as_table())
+    {
         collect(target);
     }
     found
@@ -119,28 +124,57 @@ pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn wrong(check: fn(&Tree) -> Vec<String>, folder: &str, text: &str) -> usize {
-        check(&Tree::of(&[(&format!("{folder}/Cargo.toml"), text)])).len()
+    fn count_problems(check: fn(&Tree) -> Vec<String>, folder: &str, text: &str) -> usize {
+        check(&Tree::from_files(&[(&format!("{folder}/Cargo.toml"), text)])).len()
     }
 
     #[test]
-    fn a_heavy_library_elsewhere_is_found() {
-        assert_eq!(wrong(strays, "runtime/transport", "[dependencies]\nquinn = '1'"), 0);
-        assert_eq!(wrong(strays, "runtime/node", "[dependencies]\nquinn = '1'"), 1);
-        assert_eq!(wrong(strays, "tests/x", "[dev-dependencies]\nwasmtime-wasi = '1'"), 1);
-        assert_eq!(wrong(strays, "tests/x", "[dependencies]\ndb = { package = 'sled' }"), 1);
+    fn detects_misplaced_library() {
         assert_eq!(
-            wrong(strays, "tests/x", "[target.'cfg(unix)'.dependencies]\nopenraft.workspace = true"),
+            count_problems(misplaced_libraries, "runtime/transport", "[dependencies]\nquinn = '1'"),
+            0
+        );
+        assert_eq!(count_problems(misplaced_libraries, "runtime/node", "[dependencies]\nquinn = '1'"), 1);
+        assert_eq!(
+            count_problems(misplaced_libraries, "tests/x", "[dev-dependencies]\nwasmtime-wasi = '1'"),
+            1
+        );
+        assert_eq!(
+            count_problems(misplaced_libraries, "tests/x", "[dependencies]\ndb = { package = 'sled' }"),
+            1
+        );
+        assert_eq!(
+            count_problems(
+                misplaced_libraries,
+                "tests/x",
+                "[target.'cfg(unix)'.dependencies]\nopenraft.workspace = true"
+            ),
             1
         );
     }
 
     #[test]
-    fn a_dependency_that_points_back_is_found() {
-        assert_eq!(wrong(reversals, "runtime/cluster", "[dependencies]\nshardloom-store = '1'"), 0);
-        assert_eq!(wrong(reversals, "runtime/store", "[dependencies]\nshardloom-cluster = '1'"), 1);
-        assert_eq!(wrong(reversals, "runtime/sharding", "[dependencies]\nshardloom-protocol = '1'"), 1);
-        assert_eq!(wrong(reversals, "runtime/cluster", "[dependencies]\nshardloom-host = '1'"), 1);
-        assert_eq!(wrong(reversals, "runtime/extra", ""), 1);
+    fn detects_layering_violation() {
+        assert_eq!(
+            count_problems(layering_violations, "runtime/cluster", "[dependencies]\nshardloom-store = '1'"),
+            0
+        );
+        assert_eq!(
+            count_problems(layering_violations, "runtime/store", "[dependencies]\nshardloom-cluster = '1'"),
+            1
+        );
+        assert_eq!(
+            count_problems(
+                layering_violations,
+                "runtime/sharding",
+                "[dependencies]\nshardloom-protocol = '1'"
+            ),
+            1
+        );
+        assert_eq!(
+            count_problems(layering_violations, "runtime/cluster", "[dependencies]\nshardloom-host = '1'"),
+            1
+        );
+        assert_eq!(count_problems(layering_violations, "runtime/extra", ""), 1);
     }
 }

@@ -1,26 +1,26 @@
-//! What the compiler does not check and this repository promises, as checks over its tracked files.
+//! Checks of the repository's tracked files, for conventions that the compiler does not enforce.
 //!
-//! It knows text and manifests only; it must never depend on a crate of the product. Each check returns what
-//! is wrong, one line each, and has a test that shows it failing.
+//! This crate reads only text and manifests, and must never depend on a product crate. Each check returns one
+//! line per problem, and has a test that shows it failing.
 //!
-//! - [`tree`]: the files.
-//! - [`layers`]: which crate may name which.
-//! - [`code_map`]: which crate does, as the architecture page says it.
-//! - [`cycles`]: modules that need each other.
-//! - [`parts`]: which part of the node may use which.
-//! - [`files`]: what every source file owes its reader.
+//! - [`tree`]: the tracked files.
+//! - [`layers`]: the allowed dependencies between crates.
+//! - [`code_map`]: the actual dependencies, as listed on the architecture page.
+//! - [`cycles`]: dependency cycles between modules.
+//! - [`node_layers`]: the allowed dependencies between the node's modules.
+//! - [`files`]: requirements for every source file.
 //! - [`width`]: comments that are too wide.
-//! - [`links`]: links between the pages.
-//! - [`places`]: traces of the machine that a text was written on.
-//! - [`rules`]: the rules of the protocol, in the code and in the page that explains them.
+//! - [`links`]: links between Markdown pages.
+//! - [`machine_traces`]: paths and hosts that are specific to an author's machine.
+//! - [`rules`]: the protocol rules in the code and in their documentation.
 
 pub mod code_map;
 pub mod cycles;
 pub mod files;
 pub mod layers;
 pub mod links;
-pub mod parts;
-pub mod places;
+pub mod machine_traces;
+pub mod node_layers;
 pub mod rules;
 pub mod tree;
 pub mod width;

@@ -1,67 +1,67 @@
-//! The numbered rules of the protocol: the page that explains them, held against the code.
+//! Checks the numbered protocol rules in the code against the page that documents them.
 //!
-//! A rule is a heading `Rule 3: ...` in the page. Below it stand the names of the variants that switch it off
-//! in tests, as items that begin with the name. In the code, the doc comment of a variant begins with its
+//! On the page, a rule is a heading of the form `Rule 3: ...`. The list items below it start with the names
+//! of the variants that disable it in tests. In the code, each variant's doc comment starts with its rule
 //! number.
 
 use std::collections::BTreeSet;
 
 use crate::Tree;
 
-/// The page with the rules.
+/// The page that documents the rules.
 const PAGE: &str = "docs/design/protocol.md";
-/// The source with the variants.
+/// The source file that declares the variants.
 const CODE: &str = "runtime/sharding/src/protocol/rules.rs";
-/// Where the rules are cited by number.
-const CITING: &str = "runtime/";
+/// The directory in which rules are cited by number.
+const CITATION_ROOT: &str = "runtime/";
 
-/// Variants that page and code do not have under the same number.
+/// Reports variants whose rule number differs between the page and the code.
 pub fn mismatches(tree: &Tree) -> Vec<String> {
-    let (page, code) = (in_page(text(tree, PAGE)), in_code(text(tree, CODE)));
+    let (page, code) = (variants_in_page(text(tree, PAGE)), variants_in_code(text(tree, CODE)));
     if page.is_empty() || code.is_empty() {
         return vec![format!("no variants were found in {PAGE} or in {CODE}: has one of them moved?")];
     }
-    let missing = |from: &BTreeSet<Named>, place: &str, other: &str, named: &Named| {
-        let (rule, name) = named;
+    let missing = |from: &BTreeSet<RuleVariant>, file: &str, other: &str, variant: &RuleVariant| {
+        let (rule, name) = variant;
         let elsewhere = from.iter().find(|(_, known)| known == name);
         let instead = elsewhere.map_or(String::new(), |(rule, _)| format!(", but under rule {rule}"));
-        format!("{place} does not have `{name}` under rule {rule}{instead}: {other} has it there")
+        format!("{file} does not have `{name}` under rule {rule}{instead}: {other} has it there")
     };
-    let lacks_page = code.difference(&page).map(|named| missing(&page, PAGE, CODE, named));
-    let lacks_code = page.difference(&code).map(|named| missing(&code, CODE, PAGE, named));
+    let lacks_page = code.difference(&page).map(|variant| missing(&page, PAGE, CODE, variant));
+    let lacks_code = page.difference(&code).map(|variant| missing(&code, CODE, PAGE, variant));
     lacks_page.chain(lacks_code).collect()
 }
 
-/// Places in the code that cite a rule which the page does not have.
-pub fn unknown(tree: &Tree) -> Vec<String> {
-    let known: BTreeSet<u32> = text(tree, PAGE).lines().filter_map(heading).collect();
-    let mut wrong = Vec::new();
-    for (path, text) in tree.sources().filter(|(path, _)| path.starts_with(CITING)) {
-        for (line, rule) in cited(text).into_iter().filter(|(_, rule)| !known.contains(rule)) {
-            wrong.push(format!("{path}:{line} cites rule {rule}, which {PAGE} does not have"));
+/// Reports citations of rules that the page does not define.
+pub fn unknown_citations(tree: &Tree) -> Vec<String> {
+    let known: BTreeSet<u32> = text(tree, PAGE).lines().filter_map(parse_heading).collect();
+    let mut violation = Vec::new();
+    for (path, text) in tree.sources().filter(|(path, _)| path.starts_with(CITATION_ROOT)) {
+        for (line, rule) in citations(text).into_iter().filter(|(_, rule)| !known.contains(rule)) {
+            violation.push(format!("{path}:{line} cites rule {rule}, which {PAGE} does not have"));
         }
     }
-    wrong
+    violation
 }
 
-/// The number of a rule, and the name of a variant.
-type Named = (u32, String);
+/// A rule number and a variant name.
+type RuleVariant = (u32, String);
 
 fn text<'a>(tree: &'a Tree, path: &str) -> &'a str {
     tree.text(path).unwrap_or_default()
 }
 
-/// The rule that a heading begins.
-fn heading(line: &str) -> Option<u32> {
+/// Parses the rule number from a heading.
+fn parse_heading(line: &str) -> Option<u32> {
     let (number, _) = line.trim_start_matches('#').trim_start().strip_prefix("Rule ")?.split_once(':')?;
     number.parse().ok().filter(|_| line.starts_with('#'))
 }
 
-fn in_page(text: &str) -> BTreeSet<Named> {
+fn variants_in_page(text: &str) -> BTreeSet<RuleVariant> {
     let (mut rule, mut found) = (None, BTreeSet::new());
     for line in text.lines() {
         if line.starts_with('#') {
-            rule = heading(line);
+            rule = parse_heading(line);
         }
         let name = line.strip_prefix("- `").and_then(|item| item.split_once('`'));
         found.extend(rule.zip(name).map(|(rule, (name, _))| (rule, name.to_owned())));
@@ -69,29 +69,29 @@ fn in_page(text: &str) -> BTreeSet<Named> {
     found
 }
 
-fn in_code(text: &str) -> BTreeSet<Named> {
+fn variants_in_code(text: &str) -> BTreeSet<RuleVariant> {
     let variants = text.split_once("pub enum Rule {").and_then(|(_, rest)| rest.split_once("\n}"));
     let (mut rule, mut found) = (0, BTreeSet::new());
     for line in variants.map_or("", |(variants, _)| variants).lines().map(str::trim) {
         if let Some(comment) = line.strip_prefix("///") {
             rule = comment.split_once(':').and_then(|(number, _)| number.trim().parse().ok()).unwrap_or(rule);
         } else if let Some(name) = line.strip_suffix(',') {
-            // Without a number of its own a variant is under rule 0, which there is not.
+            // A variant without its own number is assigned to rule 0, which does not exist.
             found.insert((std::mem::take(&mut rule), name.to_owned()));
         }
     }
     found
 }
 
-/// The rules that a source cites, as `rule 3`, `rules 3 and 4` or `rules 3, 4`, with the lines.
-fn cited(text: &str) -> Vec<(usize, u32)> {
+/// Returns the line and number of each rule cited as `rule 3`, `rules 3 and 4` or `rules 3, 4`.
+fn citations(text: &str) -> Vec<(usize, u32)> {
     let words = text.lines().enumerate().flat_map(|(line, text)| {
         let words = text.split_whitespace().filter(|word| !word.starts_with("//"));
         words.map(move |word| (line + 1, word))
     });
     let (mut found, mut listing) = (Vec::new(), false);
     for (line, word) in words {
-        let digits = word.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(word.len());
+        let digits = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
         let (number, rest) = word.split_at(digits);
         listing = match number.parse() {
             Ok(rule) if listing => {
@@ -112,11 +112,11 @@ mod tests {
         "pub enum Rule {\n    /// 1: one.\n    First,\n    /// 2: two,\n    /// and more.\n    Second,\n}\n";
 
     fn check(page: &str, code: &str) -> Vec<String> {
-        mismatches(&Tree::of(&[(PAGE, page), (CODE, code)]))
+        mismatches(&Tree::from_files(&[(PAGE, page), (CODE, code)]))
     }
 
     #[test]
-    fn a_variant_that_is_missing_or_elsewhere_is_named() {
+    fn detects_missing_or_moved_variant() {
         let page =
             "# Rules\n- `Other`\n### Rule 1: a\n- `First`: x\n### Rule 2: b\n- `Second`: y\n## End\n- `c`";
         assert_eq!(check(page, RULES), Vec::<String>::new());
@@ -137,10 +137,10 @@ mod tests {
     }
 
     #[test]
-    fn a_cited_rule_that_there_is_not_is_found() {
+    fn detects_unknown_rule_citation() {
         let page = "## Rule 1: a\n## Rule 2: b";
         let code = "// (rule 1) and 9 lives\n/// By rules 1, 2 and\n/// 3: so.\n// The rule\n// 4.";
-        let found = unknown(&Tree::of(&[(PAGE, page), ("runtime/a.rs", code)]));
+        let found = unknown_citations(&Tree::from_files(&[(PAGE, page), ("runtime/a.rs", code)]));
         let cites = |line, rule| format!("runtime/a.rs:{line} cites rule {rule}, which {PAGE} does not have");
         assert_eq!(found, [cites(3, 3), cites(5, 4)]);
     }

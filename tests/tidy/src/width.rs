@@ -1,68 +1,30 @@
-//! Comments that are wider than code may be: rustfmt leaves them alone.
-
-use std::collections::BTreeMap;
+//! Finds comments that exceed the line width, which rustfmt does not wrap.
 
 use crate::Tree;
 
-/// As in `rustfmt.toml`.
+/// The width set in `rustfmt.toml`.
 const COLUMNS_MAX: usize = 110;
 
-/// How many wider lines each of these folders has; all others have none. The numbers only go down.
-const LEFT: [(&str, usize); 21] = [
-    ("examples/", 4),
-    ("guests/", 45),
-    ("runtime/api/", 15),
-    ("runtime/cli/", 70),
-    ("runtime/cluster/", 257),
-    ("runtime/control/", 62),
-    ("runtime/discovery/", 5),
-    ("runtime/host/", 35),
-    ("runtime/objects/", 111),
-    ("runtime/page/", 1),
-    ("runtime/protocol/", 30),
-    ("runtime/sharding/", 32),
-    ("runtime/store/", 6),
-    ("runtime/threads/", 11),
-    ("runtime/transport/", 21),
-    ("sdk/", 108),
-    ("tests/cluster/", 59),
-    ("tests/compatibility/", 4),
-    ("tests/harness/", 82),
-    ("tests/simulation/", 56),
-    ("xtask/", 82),
-];
+/// Directories of guest sources, which are exempt.
+const EXEMPT: [&str; 3] = ["examples/", "guests/", "sdk/templates/"];
 
-/// Folders with more wide comments than they are allowed, or with fewer: then the allowance is to shrink.
+/// Reports comment lines that are too wide.
 pub fn wide_comments(tree: &Tree) -> Vec<String> {
-    beyond(tree, &LEFT)
-}
-
-fn beyond(tree: &Tree, left: &[(&str, usize)]) -> Vec<String> {
-    let mut found: BTreeMap<_, Vec<String>> = left.iter().map(|allowed| (*allowed, Vec::new())).collect();
-    for (path, text) in tree.sources() {
-        let allowed = left.iter().copied().find(|(folder, _)| path.starts_with(folder)).unwrap_or((path, 0));
-        let wide = text.lines().zip(1..).filter(|(line, _)| is_wide(line));
-        found.entry(allowed).or_default().extend(wide.map(|(_, number)| format!("{path}:{number}")));
-    }
-    let judged = found.into_iter().filter(|((_, allowed), lines)| lines.len() != *allowed);
-    let said = |((folder, allowed), lines): ((&str, usize), Vec<String>)| match lines.len() {
-        fewer if fewer < allowed => format!("{folder} has {fewer} wide comments left: say so in width.rs"),
-        more => {
-            format!(
-                "{} more comment(s) over {COLUMNS_MAX} columns: rewrap among {}",
-                more - allowed,
-                lines.join(" ")
-            )
+    let mut problems = Vec::new();
+    for (path, text) in tree.sources().filter(|(path, _)| !EXEMPT.iter().any(|dir| path.starts_with(dir))) {
+        let mut in_code_block = false;
+        for (line, number) in text.lines().zip(1..) {
+            let Some(comment) = line.trim_start().strip_prefix("//") else { continue };
+            let comment = comment.trim_start_matches(['/', '!']).trim();
+            in_code_block ^= comment.starts_with("```");
+            // Code blocks, table rows and single words such as links cannot be wrapped.
+            let can_wrap = !in_code_block && !comment.starts_with('|') && comment.contains(' ');
+            if can_wrap && line.chars().count() > COLUMNS_MAX {
+                problems.push(format!("{path}:{number}: the comment is wider than {COLUMNS_MAX} columns"));
+            }
         }
-    };
-    judged.map(said).collect()
-}
-
-/// The row of a table cannot be broken, nor can one long word such as a link.
-fn is_wide(line: &str) -> bool {
-    let Some(comment) = line.trim_start().strip_prefix("//") else { return false };
-    let words = comment.trim_start_matches(['/', '!']).trim();
-    line.chars().count() > COLUMNS_MAX && !words.starts_with('|') && words.contains(' ')
+    }
+    problems
 }
 
 #[cfg(test)]
@@ -70,12 +32,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wide_comment_is_found_unless_its_folder_is_allowed_just_so_many() {
+    fn reports_wide_comments() {
         let words = "word ".repeat(22);
-        let text = format!("//! Short.\n/// {words}\n//! | {words} |\nconst A: &str = \"{words}\";");
-        let tree = Tree::of(&[("old/a.rs", &text)]);
-        assert_eq!(beyond(&tree, &[]), ["1 more comment(s) over 110 columns: rewrap among old/a.rs:2"]);
-        assert!(beyond(&tree, &[("old/", 1)]).is_empty());
-        assert_eq!(beyond(&tree, &[("old/", 2)]), ["old/ has 1 wide comments left: say so in width.rs"]);
+        let text = format!(
+            "//! Short.\n/// {words}\n//! | {words} |\n//! ```\n//! {words}\n//! ```\nconst A: &str = \"{words}\";"
+        );
+        let tree = Tree::from_files(&[("runtime/a.rs", &text), ("guests/a.rs", &text)]);
+        assert_eq!(wide_comments(&tree), ["runtime/a.rs:2: the comment is wider than 110 columns"]);
     }
 }

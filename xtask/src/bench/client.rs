@@ -1,6 +1,8 @@
-//! `cargo xtask bench client`: the Rust client, which goes to the owner of a key, beside a client that knows HTTP alone and asks any node.
+//! `cargo xtask bench client`: compares the Rust client, which routes to a key's owner, with a plain HTTP
+//! client that calls any node.
 //!
-//! Both keep their connections in the same HTTP library, call the same keys on one cluster of three processes, and take turns case by case.
+//! Both use the same HTTP library for their connections and call the same keys on one three-node cluster.
+//! They alternate for each case.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,18 +23,17 @@ use shardloom_harness::http::call_path;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::cluster;
-use super::figures::Figures;
+use super::samples::Samples;
+use super::start_cluster;
 
-/// The guest that is called, and the name it is deployed under.
+/// The guest that is called, and its workload name.
 const KV: &str = "kv";
-/// The reply's header that names the owner's address.
+/// The response header that holds the owner's address.
 const OWNER: &str = "shardloom-node-http";
-/// How long is called before it counts: the client has met every key by then.
+/// The warm-up time, after which the client has seen every key.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// How many keys each caller has.
+/// The number of keys per caller.
 const KEYS: usize = 16;
-/// How long a value is, in bytes.
 const VALUE_BYTES: usize = 128;
 
 /// Measure the Rust client beside plain HTTP through any node.
@@ -52,108 +53,113 @@ pub(crate) struct ClientBench {
     json: bool,
 }
 
-/// A way of calling.
+/// The kind of client that makes the calls.
 #[derive(Clone)]
-enum Way {
-    /// By the Rust client.
+enum ClientKind {
+    /// The Rust client.
     Client(Client),
-    /// By HTTP, each call to another node.
+    /// Plain HTTP, round-robin over the nodes.
     AnyNode { http: HttpClient<HttpConnector, Full<Bytes>>, nodes: Arc<[SocketAddr]> },
 }
 
-/// What one way did in one case, over all rounds.
+/// The results of one client kind in one case, over all rounds.
 #[derive(Default)]
-struct Case {
+struct ClientStats {
     rates: Vec<f64>,
-    latencies: Figures,
+    latencies: Samples,
     direct: usize,
     calls: usize,
 }
 
-type Cases = BTreeMap<(&'static str, usize, &'static str), Case>;
+type ClientResults = BTreeMap<(&'static str, usize, &'static str), ClientStats>;
 
-/// What a caller has seen: how long each call took that counts, and how many of them the asked node ran itself.
-type Seen = (Vec<Duration>, usize);
+/// The latency of each measured call, and the number of calls that were run by the node that received them.
+type CallerSamples = (Vec<Duration>, usize);
 
 impl ClientBench {
     pub(crate) fn run(self) -> Result<()> {
-        let cluster = cluster(1024)?;
+        let cluster = start_cluster(1024)?;
         cluster.deploy(KV, KV, &[])?;
         let nodes: Arc<[SocketAddr]> =
             (0..cluster.size()).map(|index| cluster.node(index).addresses.http).collect();
         let runtime = Runtime::new()?;
         let inside = runtime.enter();
-        let ways = [
-            Way::Client(Client::open(nodes.iter().map(|address| format!("http://{address}")))?),
-            Way::AnyNode { http: HttpClient::builder(TokioExecutor::new()).build_http(), nodes },
+        let kinds = [
+            ClientKind::Client(Client::open(nodes.iter().map(|address| format!("http://{address}")))?),
+            ClientKind::AnyNode { http: HttpClient::builder(TokioExecutor::new()).build_http(), nodes },
         ];
         drop(inside);
-        let mut cases = Cases::default();
+        let mut cases = ClientResults::default();
         for round in 1..=self.rounds {
             for callers in &self.callers {
                 for method in ["put", "get"] {
-                    for way in &ways {
-                        let (seen, direct) = runtime
-                            .block_on(self.measure(way, method, *callers))
-                            .with_context(|| format!("{} {method} by {callers} callers", way.name()))?;
-                        let case = cases.entry((method, *callers, way.name())).or_default();
-                        case.rates.push(seen.len() as f64 / self.seconds as f64);
-                        case.calls += seen.len();
+                    for kind in &kinds {
+                        let (latencies, direct) = runtime
+                            .block_on(self.measure(kind, method, *callers))
+                            .with_context(|| format!("{} {method} by {callers} callers", kind.name()))?;
+                        let case = cases.entry((method, *callers, kind.name())).or_default();
+                        case.rates.push(latencies.len() as f64 / self.seconds as f64);
+                        case.calls += latencies.len();
                         case.direct += direct;
-                        seen.into_iter().for_each(|latency| case.latencies.add(latency));
+                        latencies.into_iter().for_each(|latency| case.latencies.add(latency));
                     }
                 }
             }
             eprintln!("round {round} of {} done", self.rounds);
         }
         if self.json {
-            let values: Vec<Value> = cases.iter().map(|(what, case)| case.value(what)).collect();
+            let values: Vec<Value> = cases.iter().map(|(key, case)| case.to_json(key)).collect();
             println!("{}", serde_json::to_string_pretty(&values)?);
         } else {
-            cases.iter().for_each(|(what, case)| println!("{}", case.line(what)));
+            cases.iter().for_each(|(key, case)| println!("{}", case.format_line(key)));
         }
         Ok(())
     }
 
-    async fn measure(&self, way: &Way, method: &'static str, callers: usize) -> Result<Seen> {
-        let (counts, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+    async fn measure(
+        &self,
+        kind: &ClientKind,
+        method: &'static str,
+        callers: usize,
+    ) -> Result<CallerSamples> {
+        let (is_measuring, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let mut running = JoinSet::new();
         for caller in 0..callers {
-            running.spawn(call(way.clone(), method, caller, counts.clone(), done.clone()));
+            running.spawn(run_caller(kind.clone(), method, caller, is_measuring.clone(), done.clone()));
         }
         tokio::time::sleep(WARM_UP).await;
-        counts.store(true, Ordering::Relaxed);
+        is_measuring.store(true, Ordering::Relaxed);
         tokio::time::sleep(Duration::from_secs(self.seconds)).await;
         done.store(true, Ordering::Relaxed);
-        let (mut all, mut direct) = Seen::default();
-        while let Some(seen) = running.join_next().await {
-            let (latencies, of_it) = seen??;
+        let (mut all, mut direct) = CallerSamples::default();
+        while let Some(result) = running.join_next().await {
+            let (latencies, caller_direct) = result??;
             all.extend(latencies);
-            direct += of_it;
+            direct += caller_direct;
         }
         Ok((all, direct))
     }
 }
 
-impl Way {
+impl ClientKind {
     fn name(&self) -> &'static str {
         match self {
-            Way::Client(_) => "rust client",
-            Way::AnyNode { .. } => "http, any node",
+            ClientKind::Client(_) => "rust client",
+            ClientKind::AnyNode { .. } => "http, any node",
         }
     }
 
-    /// Makes a call; whether the node that was asked ran it.
-    async fn call(&self, (method, key, value): (&str, &str, &Bytes), turn: usize) -> Result<bool> {
+    /// Makes a call. Returns whether the node that received it also ran it.
+    async fn call(&self, (method, key, value): (&str, &str, &Bytes), sequence: usize) -> Result<bool> {
         match self {
-            Way::Client(client) => {
+            ClientKind::Client(client) => {
                 let call = Call::new(KV, key).method(method).body(value.clone());
                 let owner = client.owner(KV, key);
                 let reply = client.call(&call).await?;
                 Ok(owner.is_some_and(|owner| owner == reply.asked))
             }
-            Way::AnyNode { http, nodes } => {
-                let address = nodes[turn % nodes.len()];
+            ClientKind::AnyNode { http, nodes } => {
+                let address = nodes[sequence % nodes.len()];
                 let uri = format!("http://{address}{}", call_path(KV, key, method));
                 let reply = http.request(Request::post(uri).body(Full::new(value.clone()))?).await?;
                 let (head, body) = reply.into_parts();
@@ -166,38 +172,38 @@ impl Way {
     }
 }
 
-/// Calls again and again until told to end.
-async fn call(
-    way: Way,
+/// Makes calls in a loop until `done` is set.
+async fn run_caller(
+    kind: ClientKind,
     method: &'static str,
     caller: usize,
-    counts: Arc<AtomicBool>,
+    is_measuring: Arc<AtomicBool>,
     done: Arc<AtomicBool>,
-) -> Result<Seen> {
+) -> Result<CallerSamples> {
     let keys: Vec<String> = (0..KEYS).map(|key| format!("c{caller}-{key}")).collect();
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
-    let nothing = Bytes::new();
+    let empty = Bytes::new();
     if method == "get" {
-        for (turn, key) in keys.iter().enumerate() {
-            way.call(("put", key, &value), turn).await?;
+        for (sequence, key) in keys.iter().enumerate() {
+            kind.call(("put", key, &value), sequence).await?;
         }
     }
-    let body = if method == "put" { &value } else { &nothing };
-    let (mut latencies, mut direct, mut turn) = (Vec::new(), 0, caller);
+    let body = if method == "put" { &value } else { &empty };
+    let (mut latencies, mut direct, mut sequence) = (Vec::new(), 0, caller);
     while !done.load(Ordering::Relaxed) {
-        turn += 1;
-        let begun = Instant::now();
-        let was_direct = way.call((method, &keys[turn % KEYS], body), turn).await?;
-        if counts.load(Ordering::Relaxed) {
-            latencies.push(begun.elapsed());
+        sequence += 1;
+        let started = Instant::now();
+        let was_direct = kind.call((method, &keys[sequence % KEYS], body), sequence).await?;
+        if is_measuring.load(Ordering::Relaxed) {
+            latencies.push(started.elapsed());
             direct += usize::from(was_direct);
         }
     }
     Ok((latencies, direct))
 }
 
-impl Case {
-    /// Calls a second in the middle round.
+impl ClientStats {
+    /// Returns the median calls per second over all rounds.
     fn rate(&self) -> f64 {
         let mut rates = self.rates.clone();
         rates.sort_by(f64::total_cmp);
@@ -208,10 +214,10 @@ impl Case {
         self.direct as f64 / self.calls.max(1) as f64
     }
 
-    fn line(&self, (method, callers, way): &(&'static str, usize, &'static str)) -> String {
+    fn format_line(&self, (method, callers, kind): &(&'static str, usize, &'static str)) -> String {
         let ms = |share| self.latencies.quantile(share).as_secs_f64() * 1000.0;
         format!(
-            "{method:<4} {callers:>4} callers  {way:<15} {:>8.0} /s   p50 {:>7.2} ms   p99 {:>7.2} ms   {:>5.1} % run by the node that was asked",
+            "{method:<4} {callers:>4} callers  {kind:<15} {:>8.0} /s   p50 {:>7.2} ms   p99 {:>7.2} ms   {:>5.1} % run by the node that was asked",
             self.rate(),
             ms(0.5),
             ms(0.99),
@@ -219,8 +225,8 @@ impl Case {
         )
     }
 
-    fn value(&self, (method, callers, way): &(&'static str, usize, &'static str)) -> Value {
-        json!({ "op": method, "callers": callers, "way": way, "per_second": self.rate(), "rounds": self.rates,
+    fn to_json(&self, (method, callers, kind): &(&'static str, usize, &'static str)) -> Value {
+        json!({ "op": method, "callers": callers, "way": kind, "per_second": self.rate(), "rounds": self.rates,
                 "p50_us": self.latencies.quantile(0.5).as_micros() as u64,
                 "p99_us": self.latencies.quantile(0.99).as_micros() as u64,
                 "direct_share": self.direct_share() })

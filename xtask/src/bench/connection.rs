@@ -1,4 +1,4 @@
-//! A connection that is kept, with as little work per request as can be: the load generator must not be what is measured.
+//! A persistent connection with minimal work per request, so that the load generator is not the bottleneck.
 
 use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// How long an answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// The longest head of a reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum size of a response head.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// One HTTP/1.1 connection.
+/// An HTTP/1.1 connection.
 pub(crate) struct Connection {
     stream: BufReader<TcpStream>,
     head: Vec<u8>,
@@ -19,16 +18,15 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects.
     pub(crate) fn open(address: SocketAddr) -> Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
-        stream.set_write_timeout(Some(ANSWER_MAX))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
         Ok(Self { stream: BufReader::new(stream), head: Vec::new(), body: Vec::new() })
     }
 
-    /// Sends a request as it is, and reads the whole answer. Anything but 200 is an error.
+    /// Sends a raw request and reads the whole response. Any status other than 200 is an error.
     pub(crate) fn exchange(&mut self, request: &[u8]) -> Result<()> {
         self.stream.get_mut().write_all(request)?;
         self.read_head()?;
@@ -40,17 +38,17 @@ impl Connection {
             name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok()).flatten()
         });
         let length = length.with_context(|| format!("a reply without a length: {head}"))?;
-        let good = status.contains(" 200 ");
-        let status = if good { String::new() } else { status.to_owned() };
+        let is_ok = status.contains(" 200 ");
+        let status = if is_ok { String::new() } else { status.to_owned() };
         self.body.resize(length, 0);
         self.stream.read_exact(&mut self.body)?;
-        if !good {
+        if !is_ok {
             bail!("{status}: {}", String::from_utf8_lossy(&self.body));
         }
         Ok(())
     }
 
-    /// A header of the last answer; the name is in small letters.
+    /// Returns a header of the last response. `name` is in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let lines = std::str::from_utf8(&self.head).ok()?.split("\r\n");
         let mut pairs = lines.filter_map(|line| line.split_once(':'));

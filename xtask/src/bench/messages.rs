@@ -1,4 +1,5 @@
-//! `cargo xtask bench messages`: how long a message takes from key to key, and how many go at once, beside two calls that write.
+//! `cargo xtask bench messages`: the latency and throughput of messages between keys, compared with two
+//! writing calls.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -6,24 +7,24 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use serde_json::json;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 
 use super::connection::Connection;
-use super::figures::Figures;
 use super::prepare;
+use super::samples::Samples;
 
-/// The guest that sends them, and the name it is deployed under.
+/// The guest that sends the messages, and its workload name.
 const WORKLOAD: &str = "posted";
-/// How often it is asked whether all have arrived.
-const ASKED_EVERY: Duration = Duration::from_millis(5);
-/// How long that may take.
+/// The interval between checks of whether all messages have arrived.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The time that all messages may take to arrive.
 const DONE_MAX: Duration = Duration::from_secs(300);
 
 /// Measure messages between keys.
 #[derive(Args)]
-pub(crate) struct Messages {
+pub(crate) struct MessagesBench {
     /// Messages between one pair of keys; each is sent when the one before is carried out.
     #[arg(long, default_value_t = 500)]
     messages: u32,
@@ -38,17 +39,17 @@ pub(crate) struct Messages {
     json: bool,
 }
 
-impl Messages {
+impl MessagesBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
-        let cluster = Cluster::start_with(Options { shards: self.shards, ..Options::of(3)? })?;
+        let cluster = Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(3)? })?;
         cluster.wait("the workload deployed", DONE_MAX, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
-        // What comes first also makes instances.
-        self.pass(&cluster, "warm", 4)?;
-        let one = self.pass(&cluster, "one", 1)?;
-        let many = self.pass(&cluster, "many", self.pairs)?;
+        // Warm up, because the first calls also create instances.
+        self.ping_pong(&cluster, "warm", 4)?;
+        let one = self.ping_pong(&cluster, "one", 1)?;
+        let many = self.ping_pong(&cluster, "many", self.pairs)?;
         let (call, _) = self.call(&cluster, "call", 1)?;
         let (_, calls) = self.call(&cluster, "calls", self.pairs)?;
         let message_ms = one.as_secs_f64() * 1000.0 / f64::from(self.messages);
@@ -69,34 +70,34 @@ impl Messages {
         Ok(())
     }
 
-    /// Has so many pairs of keys pass a message to and fro, and says how long that takes.
-    fn pass(&self, cluster: &Cluster, name: &str, pairs: usize) -> Result<Duration> {
-        let begun = Instant::now();
+    /// Makes `pairs` pairs of keys pass a message back and forth, and returns the elapsed time.
+    fn ping_pong(&self, cluster: &Cluster, name: &str, pairs: usize) -> Result<Duration> {
+        let started = Instant::now();
         for pair in 0..pairs {
             let body = format!("{name}-{pair}-b {}", self.messages + 1);
             cluster
                 .call(pair % cluster.size(), WORKLOAD, &format!("{name}-{pair}-a"), "pass", body.as_bytes())?
-                .good()?;
+                .ensure_ok()?;
         }
         for pair in 0..pairs {
             let count = |side: &str| -> Result<u32> {
                 let reply =
-                    cluster.call(0, WORKLOAD, &format!("{name}-{pair}-{side}"), "get", b"")?.good()?;
+                    cluster.call(0, WORKLOAD, &format!("{name}-{pair}-{side}"), "get", b"")?.ensure_ok()?;
                 reply.text().parse().context("a balance")
             };
             while count("a")? + count("b")? < self.messages + 1 {
-                anyhow::ensure!(begun.elapsed() < DONE_MAX, "messages of pair {pair} do not arrive");
-                thread::sleep(ASKED_EVERY);
+                anyhow::ensure!(started.elapsed() < DONE_MAX, "messages of pair {pair} do not arrive");
+                thread::sleep(POLL_INTERVAL);
             }
         }
-        Ok(begun.elapsed())
+        Ok(started.elapsed())
     }
 
-    /// Has so many clients call keys of their own, one call after another. Says how long calls took, and how many were answered a
+    /// Runs `clients` closed-loop clients, each on its own key. Returns the latencies and the calls per
     /// second.
-    fn call(&self, cluster: &Cluster, name: &str, clients: usize) -> Result<(Figures, f64)> {
-        let begun = Instant::now();
-        let taken: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
+    fn call(&self, cluster: &Cluster, name: &str, clients: usize) -> Result<(Samples, f64)> {
+        let started = Instant::now();
+        let latencies: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
             let client = |client: usize| -> Result<Vec<Duration>> {
                 let address = cluster.node(client % cluster.size()).addresses.http;
                 let mut connection = Connection::open(address)?;
@@ -114,10 +115,10 @@ impl Messages {
                 .map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?)
                 .collect()
         });
-        let (taken, over) = (taken?, begun.elapsed());
-        let mut figures = Figures::default();
-        taken.iter().flatten().for_each(|call| figures.add(*call));
-        let count = taken.iter().map(Vec::len).sum::<usize>();
-        Ok((figures, count as f64 / over.as_secs_f64()))
+        let (latencies, elapsed) = (latencies?, started.elapsed());
+        let mut samples = Samples::default();
+        latencies.iter().flatten().for_each(|call| samples.add(*call));
+        let count = latencies.iter().map(Vec::len).sum::<usize>();
+        Ok((samples, count as f64 / elapsed.as_secs_f64()))
     }
 }

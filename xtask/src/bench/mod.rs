@@ -1,60 +1,60 @@
-//! `cargo xtask bench`: the measurements that the promises are held against.
+//! `cargo xtask bench`: the benchmarks that verify the performance claims.
 
-mod beside;
+mod background_calls;
 mod client;
 mod connection;
 mod failover;
-mod figures;
-mod followers;
+mod isolation;
 mod messages;
-mod moving;
-mod moving_load;
-mod neighbours;
 mod placement;
 mod probe;
-mod questions;
+mod queries;
 mod requests;
 mod rolling;
+mod samples;
 mod scale;
+mod shard_move;
+mod shard_move_load;
 mod state;
+mod subscribers;
 mod timers;
 mod values;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::{Options, artefacts};
+use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::{guests, step, wasm_target};
 
-/// The guest that is called, and the name it is deployed under.
+/// The guest that is called, and its workload name.
 const WORKLOAD: &str = "word-count";
 
 /// Measure.
 #[derive(Args)]
 pub(crate) struct Bench {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Benchmark {
     /// Key to shard, shard to node, plans and map encoding, each beside a plain reference.
     Seed,
     Failover(failover::Failover),
-    Rolling(rolling::Rolling),
-    Requests(requests::Requests),
-    Neighbours(neighbours::Neighbours),
-    Values(values::Values),
-    State(state::State),
+    Rolling(rolling::RollingBench),
+    Requests(requests::RequestsBench),
+    Neighbours(isolation::IsolationBench),
+    Values(values::ValuesBench),
+    State(state::StateBench),
     Client(client::ClientBench),
-    Scale(scale::Scale),
-    Timers(timers::Timers),
-    Messages(messages::Messages),
-    Followers(followers::Followers),
-    Questions(questions::Questions),
-    Move(moving::Move),
-    Placement(placement::Placement),
+    Scale(scale::ScaleBench),
+    Timers(timers::TimersBench),
+    Messages(messages::MessagesBench),
+    Followers(subscribers::SubscribersBench),
+    Questions(queries::QueriesBench),
+    Move(shard_move::MoveBench),
+    Placement(placement::PlacementBench),
     /// Fifty nodes and ten thousand shards in one process: the first map, the death of a node, memory.
     Fifty,
 }
@@ -62,29 +62,29 @@ enum What {
 impl Bench {
     pub(crate) fn run(self) -> Result<()> {
         match self.what {
-            What::Seed => step::cargo(["bench", "--locked", "--package", "shardloom-sharding"]).run(),
-            What::Failover(failover) => failover.run(),
-            What::Rolling(rolling) => rolling.run(),
-            What::Requests(requests) => requests.run(),
-            What::Neighbours(neighbours) => neighbours.run(),
-            What::Values(values) => values.run(),
-            What::State(state) => state.run(),
-            What::Client(client) => client.run(),
-            What::Scale(scale) => scale.run(),
-            What::Timers(timers) => timers.run(),
-            What::Messages(messages) => messages.run(),
-            What::Followers(followers) => followers.run(),
-            What::Questions(questions) => questions.run(),
-            What::Move(moving) => moving.run(),
-            What::Placement(placement) => placement.run(),
-            What::Fifty => {
+            Benchmark::Seed => step::cargo(["bench", "--locked", "--package", "shardloom-sharding"]).run(),
+            Benchmark::Failover(failover) => failover.run(),
+            Benchmark::Rolling(rolling) => rolling.run(),
+            Benchmark::Requests(requests) => requests.run(),
+            Benchmark::Neighbours(neighbours) => neighbours.run(),
+            Benchmark::Values(values) => values.run(),
+            Benchmark::State(state) => state.run(),
+            Benchmark::Client(client) => client.run(),
+            Benchmark::Scale(scale) => scale.run(),
+            Benchmark::Timers(timers) => timers.run(),
+            Benchmark::Messages(messages) => messages.run(),
+            Benchmark::Followers(followers) => followers.run(),
+            Benchmark::Questions(questions) => questions.run(),
+            Benchmark::Move(moving) => moving.run(),
+            Benchmark::Placement(placement) => placement.run(),
+            Benchmark::Fifty => {
                 step::cargo(["bench", "--locked", "--package", "shardloom-cluster", "--bench", "fifty"]).run()
             }
         }
     }
 }
 
-/// Has the guests, and the release build of the binary, ready.
+/// Builds the guests and the release binary.
 fn prepare() -> Result<()> {
     guests::build_rust(&wasm_target::ensure()?)?;
     if std::env::var_os("SHARDLOOM_BIN").is_none() {
@@ -93,10 +93,10 @@ fn prepare() -> Result<()> {
     Ok(())
 }
 
-/// Three nodes of the release build with a workload on them.
-fn cluster(shards: u32) -> Result<Cluster> {
+/// Starts three nodes of the release build and deploys a workload.
+fn start_cluster(shards: u32) -> Result<Cluster> {
     prepare()?;
-    let cluster = Cluster::start_with(Options { shards, ..Options::of(3)? })?;
+    let cluster = Cluster::start_with(ClusterOptions { shards, ..ClusterOptions::new(3)? })?;
     cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
     Ok(cluster)
 }

@@ -1,5 +1,5 @@
-//! `cargo xtask bench placement`: a skewed load on three nodes, then five: what the weigher makes of the busiest node's share, how long it takes and how
-//! many moves, and whether anything moves to and fro.
+//! `cargo xtask bench placement`: a skewed load on three nodes, then five. Measures the weigher's effect on
+//! the busiest node's share, the time and number of moves it needs, and whether shards move back and forth.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Stdio};
@@ -12,23 +12,23 @@ use serde_json::{Value, json};
 use shardloom_api::shards::Shard;
 use shardloom_harness::cluster::Cluster;
 
-use super::{WORKLOAD, cluster};
+use super::{WORKLOAD, start_cluster};
 
 const SHARDS: u32 = 1_000;
-/// How many nodes come.
-const NEWCOMERS: usize = 2;
-/// How often the map is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long nothing must have moved for it to count as settled: two runs of the weigher, and some.
+/// The number of nodes that join.
+const JOINING_NODES: usize = 2;
+/// The interval at which the shard map is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time without moves after which the cluster counts as settled: slightly more than two weigher runs.
 const QUIET: Duration = Duration::from_secs(70);
-/// How long it may take to settle.
+/// The time that the cluster may take to settle.
 const SETTLED_MAX: Duration = Duration::from_secs(900);
-/// What the planner leaves alone: the setting `balance_threshold`.
+/// The imbalance that the planner tolerates, as in the setting `balance_threshold`.
 const THRESHOLD: f64 = 0.1;
 
 /// Measure what the weigher does for a skewed load, on three nodes and with two more.
 #[derive(Args)]
-pub(crate) struct Placement {
+pub(crate) struct PlacementBench {
     /// How many keys are called, by Zipf's law.
     #[arg(long, default_value_t = 10_000)]
     keys: u32,
@@ -49,75 +49,75 @@ pub(crate) struct Placement {
     json: bool,
 }
 
-/// The shards as they were seen, and how often each has changed.
-struct Watch {
-    begun: Instant,
-    rows: Vec<Row>,
+/// The last observed shard map, and the number of changes to each shard.
+struct ShardMapWatcher {
+    started: Instant,
+    rows: Vec<ShardPlacement>,
     changes: BTreeMap<usize, u32>,
     copies: usize,
-    changed: Instant,
+    last_change: Instant,
 }
 
 #[derive(Clone, PartialEq)]
-struct Row {
+struct ShardPlacement {
     owner: String,
     replicas: BTreeSet<String>,
     epoch: u64,
 }
 
-/// What became of one phase.
-struct Settled {
+/// The results of one phase.
+struct PhaseStats {
     took: Duration,
     shards: usize,
     copies: usize,
-    twice: usize,
+    moved_twice: usize,
 }
 
-impl Placement {
+impl PlacementBench {
     pub(crate) fn run(self) -> Result<()> {
-        let mut cluster = cluster(SHARDS)?;
-        let uniform = self.share(&cluster)?;
+        let mut cluster = start_cluster(SHARDS)?;
+        let uniform = self.busiest_share(&cluster)?;
         eprintln!("three nodes, without a weigher: {}", percent(uniform));
 
         let load = self.load(&cluster)?;
-        let watch = Watch::begun(&cluster)?;
+        let watch = ShardMapWatcher::start(&cluster)?;
         cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
         let weighed = watch.settle(&cluster)?;
-        // By the weights of now: those that were set on the way are gone.
+        // Measure with the final weights. The intermediate ones no longer apply.
         drop(load);
-        let three = self.share(&cluster)?;
+        let three = self.busiest_share(&cluster)?;
         eprintln!("three nodes, weighed: {} after {:.0?}", percent(three), weighed.took);
 
         let load = self.load(&cluster)?;
-        let bound = replicas_to_come(&cluster)?;
-        let watch = Watch::begun(&cluster)?;
-        for _ in 0..NEWCOMERS {
+        let copies_min = min_replicas_to_copy(&cluster)?;
+        let watch = ShardMapWatcher::start(&cluster)?;
+        for _ in 0..JOINING_NODES {
             cluster.join()?;
         }
-        cluster.wait_for_members(3 + NEWCOMERS, SETTLED_MAX)?;
+        cluster.wait_for_members(3 + JOINING_NODES, SETTLED_MAX)?;
         let grown = watch.settle(&cluster)?;
         drop(load);
-        let five = self.share(&cluster)?;
+        let five = self.busiest_share(&cluster)?;
         eprintln!("five nodes, weighed: {} after {:.0?}", percent(five), grown.took);
 
         let load = self.load(&cluster)?;
-        let mut watch = Watch::begun(&cluster)?;
+        let mut watch = ShardMapWatcher::start(&cluster)?;
         let end = Instant::now() + Duration::from_secs(self.watch);
         while Instant::now() < end {
-            watch.look(&cluster)?;
-            thread::sleep(LOOK_EVERY);
+            watch.poll(&cluster)?;
+            thread::sleep(POLL_INTERVAL);
         }
         drop(load);
-        let twice = watch.twice();
-        let phase = |settled: &Settled| {
+        let twice = watch.moved_twice();
+        let phase = |settled: &PhaseStats| {
             json!({ "settled_s": settled.took.as_secs_f64(), "shards_moved": settled.shards, "copies": settled.copies,
-                    "moved_twice": settled.twice })
+                    "moved_twice": settled.moved_twice })
         };
         let value = json!({
             "keys": self.keys, "zipf": self.zipf, "shards": SHARDS, "rate": self.rate,
             "busiest_share": { "three_uniform": uniform, "three_weighed": three, "five_weighed": five },
             "level_share": { "three": 1.0 / 3.0, "five": 1.0 / 5.0 },
-            "weigher": phase(&weighed), "growth": phase(&grown), "growth_copies_at_least": bound,
+            "weigher": phase(&weighed), "growth": phase(&grown), "growth_copies_at_least": copies_min,
             "watched_s": self.watch, "moved_while_watched": watch.changes.len(), "moved_twice_while_watched": twice,
         });
         if self.json {
@@ -132,10 +132,10 @@ impl Placement {
             for (name, settled) in [("weigher", &weighed), ("growth", &grown)] {
                 println!(
                     "{name}: settled after {:.0?}; {} shards changed ({} of them twice), {} replicas copied",
-                    settled.took, settled.shards, settled.twice, settled.copies
+                    settled.took, settled.shards, settled.moved_twice, settled.copies
                 );
             }
-            println!("growth: at least {bound} replicas had to be copied");
+            println!("growth: at least {copies_min} replicas had to be copied");
             println!("{} s after: {} shards changed, {twice} of them twice", self.watch, watch.changes.len());
         }
         ensure!(twice == 0, "{twice} shards have moved twice while it was watched");
@@ -143,7 +143,7 @@ impl Placement {
     }
 
     fn bench(&self, cluster: &Cluster, seconds: u32, seed: u32) -> Result<std::process::Command> {
-        let words = [
+        let args = [
             "bench",
             WORKLOAD,
             "--json",
@@ -158,81 +158,88 @@ impl Placement {
             "--seconds",
             &seconds.to_string(),
         ];
-        cluster.cli_command(&words)
+        cluster.cli_command(&args)
     }
 
-    /// The part of all calls that the busiest node runs.
-    fn share(&self, cluster: &Cluster) -> Result<f64> {
+    /// Returns the fraction of all calls that the busiest node runs.
+    fn busiest_share(&self, cluster: &Cluster) -> Result<f64> {
         let output = self.bench(cluster, self.seconds, 1)?.output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "the load: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "the load: {stderr}");
         let reply: Value = serde_json::from_slice(&output.stdout)?;
         let nodes = reply["lanes"][0]["nodes"].as_array().context("no nodes")?.clone();
         let calls: Vec<f64> = nodes.iter().filter_map(|node| node["ok"].as_f64()).collect();
         Ok(calls.iter().copied().fold(0.0, f64::max) / calls.iter().sum::<f64>().max(1.0))
     }
 
-    /// The same load until it is dropped, and for the longest that a phase may take.
-    fn load(&self, cluster: &Cluster) -> Result<Load> {
+    /// Starts the same load in the background. It runs until it is dropped, or for the longest that a phase
+    /// may take.
+    fn load(&self, cluster: &Cluster) -> Result<LoadProcess> {
         let longest = SETTLED_MAX.as_secs().max(self.watch) as u32 + 60;
         let mut command = self.bench(cluster, longest, 2)?;
-        Ok(Load(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
+        Ok(LoadProcess(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
     }
 }
 
-/// A load in a process of its own.
-struct Load(Child);
+/// A load generator in a child process.
+struct LoadProcess(Child);
 
-impl Drop for Load {
+impl Drop for LoadProcess {
     fn drop(&mut self) {
-        // It has ended by itself, or is ended now.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-impl Watch {
-    fn begun(cluster: &Cluster) -> Result<Watch> {
-        let begun = Instant::now();
-        Ok(Watch { begun, rows: rows(cluster)?, changes: BTreeMap::new(), copies: 0, changed: begun })
+impl ShardMapWatcher {
+    fn start(cluster: &Cluster) -> Result<ShardMapWatcher> {
+        let started = Instant::now();
+        Ok(ShardMapWatcher {
+            started,
+            rows: rows(cluster)?,
+            changes: BTreeMap::new(),
+            copies: 0,
+            last_change: started,
+        })
     }
 
-    fn look(&mut self, cluster: &Cluster) -> Result<()> {
+    fn poll(&mut self, cluster: &Cluster) -> Result<()> {
         let rows = rows(cluster)?;
         for (shard, (old, new)) in self.rows.iter().zip(&rows).enumerate() {
             if old != new {
                 *self.changes.entry(shard).or_default() += 1;
                 self.copies += new.replicas.difference(&old.replicas).count();
-                self.changed = Instant::now();
+                self.last_change = Instant::now();
             }
         }
         self.rows = rows;
         Ok(())
     }
 
-    fn twice(&self) -> usize {
+    fn moved_twice(&self) -> usize {
         self.changes.values().filter(|changes| **changes > 1).count()
     }
 
-    /// Waits until nothing has moved for a while; the time to the last change counts.
-    fn settle(mut self, cluster: &Cluster) -> Result<Settled> {
-        while self.changed.elapsed() < QUIET {
-            ensure!(self.begun.elapsed() < SETTLED_MAX, "shards still move after {SETTLED_MAX:?}");
-            thread::sleep(LOOK_EVERY);
-            self.look(cluster)?;
+    /// Waits until nothing has moved for a while. The reported time ends at the last change.
+    fn settle(mut self, cluster: &Cluster) -> Result<PhaseStats> {
+        while self.last_change.elapsed() < QUIET {
+            ensure!(self.started.elapsed() < SETTLED_MAX, "shards still move after {SETTLED_MAX:?}");
+            thread::sleep(POLL_INTERVAL);
+            self.poll(cluster)?;
         }
-        Ok(Settled {
-            took: self.changed - self.begun,
+        Ok(PhaseStats {
+            took: self.last_change - self.started,
             shards: self.changes.len(),
             copies: self.copies,
-            twice: self.twice(),
+            moved_twice: self.moved_twice(),
         })
     }
 }
 
-fn rows(cluster: &Cluster) -> Result<Vec<Row>> {
-    let shards = cluster.shards(cluster.any()?)?;
-    let row = |shard: Shard| Row {
+fn rows(cluster: &Cluster) -> Result<Vec<ShardPlacement>> {
+    let shards = cluster.shards(cluster.first_running()?)?;
+    let row = |shard: Shard| ShardPlacement {
         owner: shard.owner.unwrap_or_default(),
         replicas: shard.replicas.into_iter().collect(),
         epoch: shard.epoch,
@@ -240,22 +247,24 @@ fn rows(cluster: &Cluster) -> Result<Vec<Row>> {
     Ok(shards.into_iter().map(row).collect())
 }
 
-/// How many replicas newcomers must be given at least to hold their share of all weight, give or take the threshold: the heaviest first.
-fn replicas_to_come(cluster: &Cluster) -> Result<usize> {
-    let shards: Vec<Value> = cluster.admin(cluster.any()?, "GET", "/v1/shards").send()?.good()?.json()?;
+/// Returns the minimum number of replicas that the new nodes need, heaviest first, to hold their share of the
+/// total weight within the threshold.
+fn min_replicas_to_copy(cluster: &Cluster) -> Result<usize> {
+    let shards: Vec<Value> =
+        cluster.admin(cluster.first_running()?, "GET", "/v1/shards").send()?.ensure_ok()?.json()?;
     let mut weights: Vec<f64> = Vec::new();
     for shard in &shards {
         let replicas = shard["replicas"].as_array().map_or(0, Vec::len);
         let weight = shard["weight"].as_f64().context("a shard without a weight")?;
-        weights.extend(std::iter::repeat_n(weight, replicas.min(NEWCOMERS)));
+        weights.extend(std::iter::repeat_n(weight, replicas.min(JOINING_NODES)));
     }
-    let whole: f64 = shards
+    let total: f64 = shards
         .iter()
         .map(|shard| {
             shard["weight"].as_f64().unwrap_or(1.0) * shard["replicas"].as_array().map_or(0, Vec::len) as f64
         })
         .sum();
-    let mut wanted = whole * NEWCOMERS as f64 / (3 + NEWCOMERS) as f64 * (1.0 - THRESHOLD);
+    let mut wanted = total * JOINING_NODES as f64 / (3 + JOINING_NODES) as f64 * (1.0 - THRESHOLD);
     weights.sort_by(|a, b| b.total_cmp(a));
     let enough = weights.iter().take_while(|weight| {
         let more = wanted > 0.0;

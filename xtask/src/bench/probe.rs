@@ -1,4 +1,4 @@
-//! Keys that are called again and again while something happens to a node, and how long each went unanswered.
+//! Probes keys repeatedly during a node fault, and measures how long each was unavailable.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,41 +6,46 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use shardloom_harness::Witness;
+use shardloom_harness::EpochChecker;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
-use shardloom_harness::http::{Http, Reply};
+use shardloom_harness::http::{HttpClient, Reply};
 
 use super::WORKLOAD;
 
-/// How often a key is probed.
-const EVERY: Duration = Duration::from_millis(20);
-/// How long the node may hold one probe. Short: a probe that is stuck must not hide that the next would be answered.
+/// The interval between probes of a key.
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
+/// The server-side timeout of a probe. It is short, so that a stuck probe does not hide that the next one
+/// would succeed.
 const PROBE_MS: u64 = 200;
-/// How much longer the client waits.
+/// The additional time that the client waits.
 const SLACK: Duration = Duration::from_millis(100);
-/// How many keys of each group are probed.
+/// The number of keys probed in each group.
 pub(crate) const KEYS: usize = 32;
-/// How many keys are looked at to find them.
-const LOOKED_AT_MAX: usize = 20_000;
+/// The maximum number of keys tried to fill the groups.
+const CANDIDATES_MAX: usize = 20_000;
 
-/// Keys of one node's shards, and of the others'.
-pub(crate) struct Groups {
+/// The keys to probe, grouped by owner.
+pub(crate) struct ProbeKeys {
     /// Keys whose shards the victim owns.
     pub(crate) victims: Vec<String>,
-    /// Keys whose shards others own.
+    /// Keys whose shards other nodes own.
     pub(crate) others: Vec<String>,
 }
 
-/// Finds keys on different shards, half of them owned by a node.
-pub(crate) fn groups(cluster: &Cluster, through: usize, victim: &str) -> Result<Groups> {
+/// Finds keys on distinct shards, half of which the victim owns.
+pub(crate) fn find_keys(cluster: &Cluster, through: usize, victim: &str) -> Result<ProbeKeys> {
     let mut by_shard: BTreeMap<u32, (bool, String)> = BTreeMap::new();
     let count = |by_shard: &BTreeMap<u32, (bool, String)>, of_victim| {
         by_shard.values().filter(|(own, _)| *own == of_victim).count()
     };
-    for number in 0..LOOKED_AT_MAX {
+    for number in 0..CANDIDATES_MAX {
         let key = format!("probe-{number}");
-        let stamp = cluster.call(through, WORKLOAD, &key, "get", b"")?.good()?.stamp().context("no stamp")?;
+        let stamp = cluster
+            .call(through, WORKLOAD, &key, "get", b"")?
+            .ensure_ok()?
+            .owner_stamp()
+            .context("no stamp")?;
         by_shard.entry(stamp.shard).or_insert((stamp.node == victim, key));
         if count(&by_shard, true) >= KEYS && count(&by_shard, false) >= KEYS {
             break;
@@ -50,25 +55,25 @@ pub(crate) fn groups(cluster: &Cluster, through: usize, victim: &str) -> Result<
         let keys = by_shard.values().filter(|(own, _)| *own == of_victim).map(|(_, key)| key.clone());
         keys.take(KEYS).collect::<Vec<_>>()
     };
-    let groups = Groups { victims: keys(true), others: keys(false) };
+    let groups = ProbeKeys { victims: keys(true), others: keys(false) };
     ensure!(groups.victims.len() == KEYS && groups.others.len() == KEYS, "too few shards on one side");
     Ok(groups)
 }
 
-/// What was seen of the keys.
-pub(crate) struct Seen {
-    /// For each key, when it was answered.
-    pub(crate) answers: Vec<Vec<Instant>>,
-    /// All replies, to be held against each other.
-    pub(crate) witness: Witness,
+/// The results of the probes.
+pub(crate) struct ProbeResults {
+    /// The times of the successful replies, for each key.
+    pub(crate) reply_times: Vec<Vec<Instant>>,
+    /// All replies, to be checked for consistency with each other.
+    pub(crate) witness: EpochChecker,
 }
 
-impl Seen {
-    /// The longest time that one of these keys went unanswered, from a moment on until the end of the probing.
+impl ProbeResults {
+    /// Returns the longest time that any of these keys went without a reply, between `from` and `end`.
     pub(crate) fn longest_gap(&self, keys: std::ops::Range<usize>, from: Instant, end: Instant) -> Duration {
-        let gaps = self.answers[keys].iter().map(|answers| {
-            let before = answers.iter().rev().find(|at| **at <= from).copied().unwrap_or(from);
-            let later = answers.iter().filter(|at| **at > from).copied().chain([end]);
+        let gaps = self.reply_times[keys].iter().map(|reply_times| {
+            let before = reply_times.iter().rev().find(|at| **at <= from).copied().unwrap_or(from);
+            let later = reply_times.iter().filter(|at| **at > from).copied().chain([end]);
             let mut last = before;
             later.map(|at| at.duration_since(std::mem::replace(&mut last, at))).max().unwrap_or_default()
         });
@@ -76,76 +81,82 @@ impl Seen {
     }
 }
 
-/// Probes keys through some nodes while `act` runs, with closed loops of calls beside them as load.
+/// Probes `keys` through `nodes` while `act` runs, with `load` closed-loop callers in the background.
 pub(crate) fn during<T>(
     keys: &[String],
     nodes: &[String],
     load: usize,
     act: impl FnOnce() -> Result<T>,
-) -> Result<(T, Seen)> {
+) -> Result<(T, ProbeResults)> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let probers: Vec<_> = keys
             .iter()
             .enumerate()
-            .map(|(turn, key)| {
+            .map(|(sequence, key)| {
                 let done = &done;
-                scope.spawn(move || probe(key, nodes, turn, done))
+                scope.spawn(move || probe(key, nodes, sequence, done))
             })
             .collect();
         for seed in 0..load {
             let done = &done;
-            scope.spawn(move || burden(nodes, seed, done));
+            scope.spawn(move || generate_load(nodes, seed, done));
         }
-        let acted = act();
+        let outcome = act();
         done.store(true, Ordering::Relaxed);
-        let mut seen = Seen { answers: Vec::new(), witness: Witness::default() };
+        let mut results = ProbeResults { reply_times: Vec::new(), witness: EpochChecker::default() };
         for prober in probers {
-            let (answers, witness) = prober.join().map_err(|_| anyhow!("a prober panicked"))??;
-            seen.answers.push(answers);
-            seen.witness.join(witness)?;
+            let (reply_times, witness) = prober.join().map_err(|_| anyhow!("a prober panicked"))??;
+            results.reply_times.push(reply_times);
+            results.witness.merge(witness)?;
         }
-        Ok((acted?, seen))
+        Ok((outcome?, results))
     })
 }
 
-/// Probes one key every 20 ms, through each node in turn.
-fn probe(key: &str, nodes: &[String], turn: usize, done: &AtomicBool) -> Result<(Vec<Instant>, Witness)> {
-    let http = Http::with_connections(1);
+/// Probes one key every 20 ms, round-robin over the nodes.
+fn probe(
+    key: &str,
+    nodes: &[String],
+    sequence: usize,
+    done: &AtomicBool,
+) -> Result<(Vec<Instant>, EpochChecker)> {
+    let http = HttpClient::with_connections(1);
     let path = call_path(WORKLOAD, key, "get");
-    let (mut answers, mut witness) = (Vec::new(), Witness::default());
-    let mut turn = turn;
-    // Spread over the interval, so that the keys do not come in bursts.
-    let mut due = Instant::now() + EVERY.mul_f64(turn as f64 / KEYS as f64 / 2.0);
+    let (mut reply_times, mut witness) = (Vec::new(), EpochChecker::default());
+    let mut sequence = sequence;
+    // Stagger the keys over the interval to avoid bursts.
+    let mut due = Instant::now() + PROBE_INTERVAL.mul_f64(sequence as f64 / KEYS as f64 / 2.0);
     while !done.load(Ordering::Relaxed) {
         thread::sleep(due.saturating_duration_since(Instant::now()));
-        due = (due + EVERY).max(Instant::now());
-        turn += 1;
-        if let Ok(reply) = ask(&http, &nodes[turn % nodes.len()], &path) {
-            witness.note(&reply)?;
+        due = (due + PROBE_INTERVAL).max(Instant::now());
+        sequence += 1;
+        if let Ok(reply) = send_probe(&http, &nodes[sequence % nodes.len()], &path) {
+            witness.record(&reply)?;
             if reply.status == 200 {
-                answers.push(reply.answered);
+                reply_times.push(reply.received);
             }
         }
     }
-    Ok((answers, witness))
+    Ok((reply_times, witness))
 }
 
-/// One probe, held for a short time only.
-pub(crate) fn ask(http: &Http, node: &str, path: &str) -> Result<Reply> {
+/// Sends one probe with a short timeout.
+pub(crate) fn send_probe(http: &HttpClient, node: &str, path: &str) -> Result<Reply> {
     let within = Duration::from_millis(PROBE_MS) + SLACK;
-    let ask = http.ask("POST", format!("{node}{path}")).header("shardloom-timeout-ms", &PROBE_MS.to_string());
-    ask.within(within).send()
+    let request =
+        http.request("POST", format!("{node}{path}")).header("shardloom-timeout-ms", &PROBE_MS.to_string());
+    request.timeout(within).send()
 }
 
-/// Calls one key after another without pause.
-fn burden(nodes: &[String], seed: usize, done: &AtomicBool) {
-    let http = Http::with_connections(1);
-    let mut turn = seed;
+/// Calls a sequence of keys in a closed loop.
+fn generate_load(nodes: &[String], seed: usize, done: &AtomicBool) {
+    let http = HttpClient::with_connections(1);
+    let mut sequence = seed;
     while !done.load(Ordering::Relaxed) {
-        turn = turn.wrapping_add(1);
-        let path = call_path(WORKLOAD, &format!("load-{}-{}", seed, turn % 1000), "");
-        // It is load: whether it is answered is for the probes to see.
-        let _ = ask(&http, &nodes[turn % nodes.len()], &path);
+        sequence = sequence.wrapping_add(1);
+        let path = call_path(WORKLOAD, &format!("load-{}-{}", seed, sequence % 1000), "");
+        // This is only load. The probes measure availability.
+        let _ = send_probe(&http, &nodes[sequence % nodes.len()], &path);
     }
 }

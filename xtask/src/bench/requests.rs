@@ -1,4 +1,5 @@
-//! `cargo xtask bench requests`: requests a second through one node, beside the same server without a guest.
+//! `cargo xtask bench requests`: requests per second through one node, compared with the same server without
+//! a guest.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,19 +13,19 @@ use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 
 use super::connection::Connection;
-use super::figures::Figures;
-use super::{WORKLOAD, cluster};
+use super::samples::Samples;
+use super::{WORKLOAD, start_cluster};
 
-/// How long is called before it counts: instances are made, code is warm.
+/// The warm-up time, in which instances are created and caches fill.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// How many keys are called for a case, each on another shard, so that calls do not wait for one guest.
+/// The number of keys per case. Each is on a different shard, so that calls do not queue for one guest.
 const KEYS: usize = 64;
-/// How many keys are looked at to find them.
-const LOOKED_AT_MAX: usize = 20_000;
+/// The maximum number of candidate keys to try.
+const CANDIDATES_MAX: usize = 20_000;
 
 /// Measure requests a second: local shards, remote shards, and no guest at all.
 #[derive(Args)]
-pub(crate) struct Requests {
+pub(crate) struct RequestsBench {
     /// How many connections call at once.
     #[arg(long, default_value_t = 64)]
     connections: usize,
@@ -39,26 +40,27 @@ pub(crate) struct Requests {
     json: bool,
 }
 
-/// One way of calling.
-struct Case {
+/// One kind of request and its results.
+struct RequestCase {
     name: &'static str,
     requests: Vec<Vec<u8>>,
     rates: Vec<f64>,
-    latencies: Figures,
+    latencies: Samples,
 }
 
-impl Requests {
+impl RequestsBench {
     pub(crate) fn run(self) -> Result<()> {
-        let cluster = cluster(1024)?;
+        let cluster = start_cluster(1024)?;
         let address = cluster.node(0).addresses.http;
         let id = cluster.id_of(0)?;
         let call = |key: &String| {
             let path = call_path(WORKLOAD, key, "get");
             format!("POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-length: 0\r\n\r\n").into_bytes()
         };
-        let (local, remote) = keys(&cluster, &id)?;
+        let (local, remote) = find_keys(&cluster, &id)?;
         let plain = b"GET /healthz HTTP/1.1\r\nhost: bench\r\n\r\n".to_vec();
-        let case = |name, requests| Case { name, requests, rates: Vec::new(), latencies: Figures::default() };
+        let case =
+            |name, requests| RequestCase { name, requests, rates: Vec::new(), latencies: Samples::default() };
         let mut cases = [
             case("no guest (/healthz)", vec![plain]),
             case("local shard", local.iter().map(call).collect()),
@@ -72,26 +74,26 @@ impl Requests {
         }
         let base = cases[0].rate();
         if self.json {
-            let values: Vec<Value> = cases.iter().map(|case| case.value(base)).collect();
+            let values: Vec<Value> = cases.iter().map(|case| case.to_json(base)).collect();
             println!("{}", serde_json::to_string_pretty(&values)?);
         } else {
-            cases.iter().for_each(|case| println!("{}", case.line(base)));
+            cases.iter().for_each(|case| println!("{}", case.format_line(base)));
         }
         Ok(())
     }
 
-    fn measure(&self, address: SocketAddr, case: &mut Case) -> Result<()> {
-        let (counting, done) = (AtomicBool::new(false), AtomicBool::new(false));
+    fn measure(&self, address: SocketAddr, case: &mut RequestCase) -> Result<()> {
+        let (is_measuring, done) = (AtomicBool::new(false), AtomicBool::new(false));
         let requests = &case.requests;
-        let seen: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
+        let results: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
             let callers: Vec<_> = (0..self.connections)
                 .map(|seed| {
-                    let (counting, done) = (&counting, &done);
-                    scope.spawn(move || call(address, requests, seed, counting, done))
+                    let (is_measuring, done) = (&is_measuring, &done);
+                    scope.spawn(move || run_caller(address, requests, seed, is_measuring, done))
                 })
                 .collect();
             thread::sleep(WARM_UP);
-            counting.store(true, Ordering::Relaxed);
+            is_measuring.store(true, Ordering::Relaxed);
             thread::sleep(Duration::from_secs(self.seconds));
             done.store(true, Ordering::Relaxed);
             callers
@@ -99,23 +101,23 @@ impl Requests {
                 .map(|caller| caller.join().map_err(|_| anyhow!("a caller panicked"))?)
                 .collect()
         });
-        let seen = seen?;
-        let count: usize = seen.iter().map(Vec::len).sum();
+        let results = results?;
+        let count: usize = results.iter().map(Vec::len).sum();
         case.rates.push(count as f64 / self.seconds as f64);
-        seen.into_iter().flatten().for_each(|latency| case.latencies.add(latency));
+        results.into_iter().flatten().for_each(|latency| case.latencies.add(latency));
         Ok(())
     }
 }
 
-impl Case {
-    /// Requests a second in the middle round.
+impl RequestCase {
+    /// Returns the median requests per second over all rounds.
     fn rate(&self) -> f64 {
         let mut rates = self.rates.clone();
         rates.sort_by(f64::total_cmp);
         rates.get(rates.len() / 2).copied().unwrap_or_default()
     }
 
-    fn line(&self, base: f64) -> String {
+    fn format_line(&self, base: f64) -> String {
         let ms = |share| self.latencies.quantile(share).as_secs_f64() * 1000.0;
         format!(
             "{:<24} {:>9.0} /s   {:>5.2} of no guest   p50 {:>6.2} ms   p99 {:>6.2} ms",
@@ -127,42 +129,43 @@ impl Case {
         )
     }
 
-    fn value(&self, base: f64) -> Value {
+    fn to_json(&self, base: f64) -> Value {
         json!({ "case": self.name, "per_second": self.rate(), "ratio": self.rate() / base, "rounds": self.rates,
                 "p50_us": self.latencies.quantile(0.5).as_micros() as u64,
                 "p99_us": self.latencies.quantile(0.99).as_micros() as u64 })
     }
 }
 
-/// Calls over one connection until told to end, and returns how long each call took that counts.
-fn call(
+/// Makes calls over one connection until `done` is set, and returns the measured latencies.
+fn run_caller(
     address: SocketAddr,
     requests: &[Vec<u8>],
     seed: usize,
-    counting: &AtomicBool,
+    is_measuring: &AtomicBool,
     done: &AtomicBool,
 ) -> Result<Vec<Duration>> {
     let mut connection = Connection::open(address)?;
     let mut latencies = Vec::new();
-    let mut turn = seed;
+    let mut sequence = seed;
     while !done.load(Ordering::Relaxed) {
-        turn += 1;
-        let begun = Instant::now();
-        connection.exchange(&requests[turn % requests.len()])?;
-        if counting.load(Ordering::Relaxed) {
-            latencies.push(begun.elapsed());
+        sequence += 1;
+        let started = Instant::now();
+        connection.exchange(&requests[sequence % requests.len()])?;
+        if is_measuring.load(Ordering::Relaxed) {
+            latencies.push(started.elapsed());
         }
     }
     Ok(latencies)
 }
 
-/// Keys on different shards: those of the node that is called, and those of others.
-fn keys(cluster: &Cluster, id: &str) -> Result<(Vec<String>, Vec<String>)> {
+/// Finds keys on distinct shards, split into those that the node `id` owns and those that other nodes own.
+fn find_keys(cluster: &Cluster, id: &str) -> Result<(Vec<String>, Vec<String>)> {
     let (mut local, mut remote) = (Vec::new(), Vec::new());
     let mut shards = std::collections::BTreeSet::new();
-    for number in 0..LOOKED_AT_MAX {
+    for number in 0..CANDIDATES_MAX {
         let key = format!("bench-{number}");
-        let stamp = cluster.call(0, WORKLOAD, &key, "get", b"")?.good()?.stamp().context("no stamp")?;
+        let stamp =
+            cluster.call(0, WORKLOAD, &key, "get", b"")?.ensure_ok()?.owner_stamp().context("no stamp")?;
         if shards.insert(stamp.shard) {
             let group = if stamp.node == id { &mut local } else { &mut remote };
             if group.len() < KEYS {

@@ -1,4 +1,5 @@
-//! `cargo xtask bench scale`: three nodes with ten thousand shards: memory at rest, the death of a node, a start from disk.
+//! `cargo xtask bench scale`: three nodes with 10,000 shards. Measures idle memory, failover time and the
+//! time to start from disk.
 
 use std::fs;
 use std::thread;
@@ -11,26 +12,25 @@ use shardloom_api::nodes::NodeState;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 
-use super::cluster;
 use super::connection::Connection;
-use super::figures::Figures;
+use super::samples::Samples;
+use super::start_cluster;
 
-/// The guest that is written to, and the name it is deployed under.
+/// The guest that is written to, and its workload name.
 const WORKLOAD: &str = "kv";
-/// How many keys are written, so that every shard has state.
+/// The number of keys written, enough for every shard to have state.
 const KEYS: usize = 60_000;
-/// How many clients write them.
+/// The number of concurrent writers.
 const WRITERS: usize = 16;
-/// How long a value is, in bytes.
 const VALUE_BYTES: usize = 128;
-/// How long nothing is done before memory is looked at.
-const REST: Duration = Duration::from_secs(10);
-/// How long all shards may take to be served.
+/// The idle time before memory is measured.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+/// The timeout for all shards to be served.
 const SERVED_MAX: Duration = Duration::from_secs(120);
 
 /// Measure ten thousand shards on three nodes.
 #[derive(Args)]
-pub(crate) struct Scale {
+pub(crate) struct ScaleBench {
     /// How many shards.
     #[arg(long, default_value_t = 10_000)]
     shards: u32,
@@ -42,52 +42,52 @@ pub(crate) struct Scale {
     json: bool,
 }
 
-impl Scale {
+impl ScaleBench {
     pub(crate) fn run(self) -> Result<()> {
-        let mut cluster = cluster(self.shards)?;
+        let mut cluster = start_cluster(self.shards)?;
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
         let fresh = resident_mib(&cluster)?;
         fill(&cluster)?;
-        thread::sleep(REST);
+        thread::sleep(IDLE_TIME);
         let filled = resident_mib(&cluster)?;
-        let (mut death, mut restart) = (Figures::default(), Figures::default());
+        let (mut death, mut restart) = (Samples::default(), Samples::default());
         for run in 0..self.runs {
             let leader = cluster.leader()?;
             let victim = (leader + 1 + run % 2) % cluster.size();
             cluster.kill(victim)?;
-            death.add(served(&mut cluster)?);
+            death.add(time_until_served(&mut cluster)?);
             cluster.restart(victim)?;
             cluster.wait_for_members(cluster.size(), SERVED_MAX)?;
             cluster.wait_until_settled(SERVED_MAX)?;
             (0..cluster.size()).try_for_each(|index| cluster.kill(index))?;
             (0..cluster.size()).try_for_each(|index| cluster.restart(index))?;
-            restart.add(served(&mut cluster)?);
+            restart.add(time_until_served(&mut cluster)?);
             cluster.wait_for_members(cluster.size(), SERVED_MAX)?;
             cluster.wait_until_settled(SERVED_MAX)?;
             eprintln!("run {} of {} done", run + 1, self.runs);
         }
         if self.json {
             let value: Value = json!({ "shards": self.shards, "resident_mib_fresh": fresh, "resident_mib_filled": filled,
-                                       "after_death": death.value(), "from_disk": restart.value() });
+                                       "after_death": death.to_json(), "from_disk": restart.to_json() });
             println!("{}", serde_json::to_string_pretty(&value)?);
         } else {
             println!(
                 "{} shards, memory of a node: {fresh:?} MiB fresh, {filled:?} MiB with {KEYS} keys",
                 self.shards
             );
-            println!("{}", death.line("kill -9 of a node until all shards are served"));
-            println!("{}", restart.line("all nodes from disk until all shards are served"));
+            println!("{}", death.format_line("kill -9 of a node until all shards are served"));
+            println!("{}", restart.format_line("all nodes from disk until all shards are served"));
         }
         Ok(())
     }
 }
 
-/// From now until every running node says that all shards are served.
-fn served(cluster: &mut Cluster) -> Result<Duration> {
-    let begun = Instant::now();
-    // The others still know the dead node as the owner of its shards: that is over once they know it as silent.
+/// Returns the time until every running node reports that all shards are served.
+fn time_until_served(cluster: &mut Cluster) -> Result<Duration> {
+    let started = Instant::now();
+    // The survivors list the dead node as the owner of its shards until they consider it unreachable.
     cluster.wait("somebody to notice", SERVED_MAX, |cluster| {
-        let any = cluster.any()?;
+        let any = cluster.first_running()?;
         let nodes = cluster.status(any)?.nodes;
         let running = cluster.running().count();
         let live = nodes.iter().filter(|node| node.state == NodeState::Live).count();
@@ -95,7 +95,7 @@ fn served(cluster: &mut Cluster) -> Result<Duration> {
         Ok(())
     })?;
     cluster.wait_until_served(SERVED_MAX)?;
-    Ok(begun.elapsed())
+    Ok(started.elapsed())
 }
 
 /// Writes every key once.
@@ -120,14 +120,14 @@ fn fill(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// What a process has in memory, in KiB.
+/// Returns a process's resident memory, in KiB.
 pub(super) fn resident_kib(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
     Ok(line.trim().trim_end_matches(" kB").parse()?)
 }
 
-/// What each node's process has in memory, in MiB.
+/// Returns each node's resident memory, in MiB.
 pub(super) fn resident_mib(cluster: &Cluster) -> Result<Vec<u64>> {
     cluster
         .running()

@@ -1,4 +1,5 @@
-//! `cargo xtask bench values`: what large values cost those who write and read them, and the small calls beside them.
+//! `cargo xtask bench values`: the latency of writing and reading large values, and their effect on
+//! concurrent small calls.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -8,18 +9,18 @@ use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use serde_json::json;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::{Http, call_path};
+use shardloom_harness::http::{HttpClient, call_path};
 
-use super::figures::Figures;
-use super::neighbours::{NEIGHBOURS, neighbour};
-use super::{WORKLOAD, cluster};
+use super::isolation::{NEIGHBOURS, run_neighbour};
+use super::samples::Samples;
+use super::{WORKLOAD, start_cluster};
 
-/// The guest that keeps them.
+/// The guest that stores the values.
 const KV: &str = "kv";
 
 /// Measure small calls while others write and read large values.
 #[derive(Args)]
-pub(crate) struct Values {
+pub(crate) struct ValuesBench {
     /// Bytes of each large value.
     #[arg(long, default_value_t = 8 << 20)]
     bytes: usize,
@@ -34,17 +35,17 @@ pub(crate) struct Values {
     json: bool,
 }
 
-impl Values {
+impl ValuesBench {
     pub(crate) fn run(self) -> Result<()> {
-        let cluster = cluster(64)?;
+        let cluster = start_cluster(64)?;
         cluster.deploy(KV, KV, &["--state-scope", "object"])?;
-        let (quiet, ..) = self.beside(&cluster, 0)?;
-        let (loud, writes, reads) = self.beside(&cluster, self.clients)?;
-        let ms = |figures: &Figures, share| figures.quantile(share).as_secs_f64() * 1000.0;
+        let (quiet, ..) = self.measure(&cluster, 0)?;
+        let (loaded, writes, reads) = self.measure(&cluster, self.clients)?;
+        let ms = |samples: &Samples, share| samples.quantile(share).as_secs_f64() * 1000.0;
         if self.json {
             let value = json!({ "bytes": self.bytes, "clients": self.clients,
                                 "write_ms": ms(&writes, 0.5), "read_ms": ms(&reads, 0.5),
-                                "small_p99_ms": ms(&loud, 0.99), "small_quiet_p99_ms": ms(&quiet, 0.99) });
+                                "small_p99_ms": ms(&loaded, 0.99), "small_quiet_p99_ms": ms(&quiet, 0.99) });
             println!("{value:#}");
             return Ok(());
         }
@@ -54,17 +55,18 @@ impl Values {
             ms(&writes, 0.5),
             ms(&reads, 0.5)
         );
-        for (name, figures) in [("quiet", &quiet), ("beside them", &loud)] {
-            println!("small calls, {name}: p50 {:.2} ms, p99 {:.2} ms", ms(figures, 0.5), ms(figures, 0.99));
+        for (name, samples) in [("quiet", &quiet), ("beside them", &loaded)] {
+            println!("small calls, {name}: p50 {:.2} ms, p99 {:.2} ms", ms(samples, 0.5), ms(samples, 0.99));
         }
         Ok(())
     }
 
-    /// The latencies of small calls, of writes and of reads while so many clients use large values.
-    fn beside(&self, cluster: &Cluster, clients: usize) -> Result<(Figures, Figures, Figures)> {
+    /// Returns the latencies of small calls, large writes and large reads while `clients` clients use large
+    /// values.
+    fn measure(&self, cluster: &Cluster, clients: usize) -> Result<(Samples, Samples, Samples)> {
         let done = AtomicBool::new(false);
         let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-        let mut figures = (Figures::default(), Figures::default(), Figures::default());
+        let mut samples = (Samples::default(), Samples::default(), Samples::default());
         let panicked = |_| anyhow!("a client panicked");
         thread::scope(|scope| {
             let small: Vec<_> = (0..NEIGHBOURS)
@@ -72,7 +74,7 @@ impl Values {
                     let (nodes, done) = (&nodes, &done);
                     // Half of them write.
                     let method = if number % 2 == 0 { "add" } else { "get" };
-                    scope.spawn(move || neighbour(nodes, (WORKLOAD, method), number, done))
+                    scope.spawn(move || run_neighbour(nodes, (WORKLOAD, method), number, done))
                 })
                 .collect();
             let large: Vec<_> = (0..clients)
@@ -83,36 +85,36 @@ impl Values {
                 .collect();
             thread::sleep(Duration::from_secs(self.seconds));
             done.store(true, Ordering::Relaxed);
-            for one in small {
-                one.join().map_err(panicked)??.into_iter().for_each(|latency| figures.0.add(latency));
+            for handle in small {
+                handle.join().map_err(panicked)??.into_iter().for_each(|latency| samples.0.add(latency));
             }
-            for one in large {
-                for (write, read) in one.join().map_err(panicked)?? {
-                    figures.1.add(write);
-                    figures.2.add(read);
+            for handle in large {
+                for (write, read) in handle.join().map_err(panicked)?? {
+                    samples.1.add(write);
+                    samples.2.add(read);
                 }
             }
-            Ok(figures)
+            Ok(samples)
         })
     }
 
-    /// Writes and reads a value again and again, and says how long each took.
+    /// Writes and reads a value in a loop, and returns the latencies.
     fn client(
         &self,
         nodes: &[String],
         number: usize,
         done: &AtomicBool,
     ) -> Result<Vec<(Duration, Duration)>> {
-        let http = Http::with_connections(1);
+        let http = HttpClient::with_connections(1);
         let value = vec![b'v'; self.bytes];
         let mut latencies = Vec::new();
         while !done.load(Ordering::Relaxed) {
             let node = &nodes[(number + latencies.len()) % nodes.len()];
             let call = |method, body: &[u8]| {
-                let begun = Instant::now();
+                let started = Instant::now();
                 let path = call_path(KV, &format!("large-{number}"), method);
-                let reply = http.ask("POST", format!("{node}{path}")).body(body).send()?.good()?;
-                anyhow::Ok((begun.elapsed(), reply.body.len()))
+                let reply = http.request("POST", format!("{node}{path}")).body(body).send()?.ensure_ok()?;
+                anyhow::Ok((started.elapsed(), reply.body.len()))
             };
             let ((write, _), (read, bytes)) = (call("put", &value)?, call("get", &[])?);
             ensure!(bytes == self.bytes, "{bytes} bytes were read");

@@ -1,32 +1,30 @@
-//! The languages, and how the guest of each style is built in each.
+//! The SDK languages, and how to build the guest of each style in them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use super::style::Style;
-use crate::made::Made;
+use super::style::WorkloadStyle;
+use crate::guest_build::BuildStatus;
 use crate::wasm_target::{Toolchain, repository};
 use crate::{c_guest, go_guest, guests, javascript_guest, python_guest};
 
-/// A language with an SDK: there is none without a guest in each style.
+/// A language with an SDK. Every SDK must have a guest in each style.
 pub(super) struct Language {
     pub(super) name: &'static str,
-    /// What the guests are built of, below `sdk/`.
-    sources: fn(Style) -> &'static str,
-    build: fn(Style, &Toolchain, &Path) -> Result<Built>,
+    /// The path of a guest's sources, relative to `sdk/`.
+    sources: fn(WorkloadStyle) -> &'static str,
+    build: fn(WorkloadStyle, &Toolchain, &Path) -> Result<GuestBuild>,
 }
 
-/// What came of a build.
-pub(super) enum Built {
-    /// The component.
+/// The result of building a conformance guest.
+pub(super) enum GuestBuild {
     Component(PathBuf),
-    /// The language's tools are not here; what is missing, and what installs it.
+    /// The language's tools are not installed. The text names them and says how to install them.
     Missing(String),
 }
 
-/// All of them.
 pub(super) const LANGUAGES: [Language; 5] = [
     Language { name: "rust", sources: rust_source, build: rust },
     Language { name: "c", sources: c_source, build: c },
@@ -35,29 +33,29 @@ pub(super) const LANGUAGES: [Language; 5] = [
     Language { name: "go", sources: go_source, build: go },
 ];
 
-/// Where guests are that are one file each, and how the names of such files end.
-const PLACES: [(&str, &str); 3] = [("c", ".c"), ("javascript", ".ts"), ("python", ".py")];
+/// The languages whose guests are single files, with their file extensions.
+const SINGLE_FILE_GUESTS: [(&str, &str); 3] = [("c", ".c"), ("javascript", ".ts"), ("python", ".py")];
 
 impl Language {
     /// Builds the guest of a style.
-    pub(super) fn build(&self, style: Style, toolchain: &Toolchain) -> Result<Built> {
+    pub(super) fn build(&self, style: WorkloadStyle, toolchain: &Toolchain) -> Result<GuestBuild> {
         let source = repository().join("sdk").join((self.sources)(style));
         (self.build)(style, toolchain, &source)
     }
 }
 
-/// A guest that is there and in no list would never be built, nor held to anything.
+/// Fails if a guest exists that is not listed, because it would never be built or tested.
 pub(super) fn check_list() -> Result<()> {
     let known = |name: &str| {
-        let sources = LANGUAGES.iter().flat_map(|language| Style::ALL.map(language.sources));
+        let sources = LANGUAGES.iter().flat_map(|language| WorkloadStyle::ALL.map(language.sources));
         sources.into_iter().any(|source| source == name)
     };
-    for (language, end) in PLACES {
+    for (language, extension) in SINGLE_FILE_GUESTS {
         let directory = repository().join("sdk").join(language).join("conformance");
         for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let file = entry?.file_name().to_string_lossy().into_owned();
             let name = format!("{language}/conformance/{file}");
-            if file.ends_with(end) && !known(&name) {
+            if file.ends_with(extension) && !known(&name) {
                 bail!("sdk/{name} is not in the lists of xtask/src/conformance/languages.rs");
             }
         }
@@ -65,82 +63,82 @@ pub(super) fn check_list() -> Result<()> {
     Ok(())
 }
 
-fn rust_source(style: Style) -> &'static str {
+fn rust_source(style: WorkloadStyle) -> &'static str {
     match style {
-        Style::ShardHandler => "rust/conformance",
-        Style::Http => "rust/conformance-http",
+        WorkloadStyle::ShardHandler => "rust/conformance",
+        WorkloadStyle::Http => "rust/conformance-http",
     }
 }
 
-fn rust(style: Style, toolchain: &Toolchain, source: &Path) -> Result<Built> {
+fn rust(style: WorkloadStyle, toolchain: &Toolchain, source: &Path) -> Result<GuestBuild> {
     guests::build_workspace(toolchain, source, &[&style.workload("rust")])?;
-    Ok(Built::Component(component(style, "rust")))
+    Ok(GuestBuild::Component(component_path(style, "rust")))
 }
 
-fn c_source(style: Style) -> &'static str {
+fn c_source(style: WorkloadStyle) -> &'static str {
     match style {
-        Style::ShardHandler => "c/conformance/handler.c",
-        Style::Http => "c/conformance/http.c",
+        WorkloadStyle::ShardHandler => "c/conformance/handler.c",
+        WorkloadStyle::Http => "c/conformance/http.c",
     }
 }
 
-fn c(style: Style, _: &Toolchain, source: &Path) -> Result<Built> {
-    let path = component(style, "c");
+fn c(style: WorkloadStyle, _: &Toolchain, source: &Path) -> Result<GuestBuild> {
+    let path = component_path(style, "c");
     let work = repository().join("target/guests-build/c").join(style.workload("c"));
     let world = match style {
-        Style::ShardHandler => c_guest::SHARD_HANDLER,
-        Style::Http => c_guest::HTTP,
+        WorkloadStyle::ShardHandler => c_guest::SHARD_HANDLER,
+        WorkloadStyle::Http => c_guest::HTTP,
     };
     let include = repository().join("sdk/c").display().to_string();
     let component = c_guest::build(source, world, &["-I", &include], &work)?;
     fs::write(&path, component).with_context(|| path.display().to_string())?;
-    Ok(Built::Component(path))
+    Ok(GuestBuild::Component(path))
 }
 
-fn javascript_source(style: Style) -> &'static str {
+fn javascript_source(style: WorkloadStyle) -> &'static str {
     match style {
-        Style::ShardHandler => "javascript/conformance/handler.ts",
-        Style::Http => "javascript/conformance/http.ts",
+        WorkloadStyle::ShardHandler => "javascript/conformance/handler.ts",
+        WorkloadStyle::Http => "javascript/conformance/http.ts",
     }
 }
 
-fn javascript(style: Style, _: &Toolchain, source: &Path) -> Result<Built> {
-    let path = component(style, "javascript");
-    Ok(built(javascript_guest::build(source, &path)?, path))
+fn javascript(style: WorkloadStyle, _: &Toolchain, source: &Path) -> Result<GuestBuild> {
+    let path = component_path(style, "javascript");
+    Ok(to_guest_build(javascript_guest::build(source, &path)?, path))
 }
 
-fn python_source(style: Style) -> &'static str {
+fn python_source(style: WorkloadStyle) -> &'static str {
     match style {
-        Style::ShardHandler => "python/conformance/conformance.py",
-        Style::Http => "python/conformance/conformance_http.py",
+        WorkloadStyle::ShardHandler => "python/conformance/conformance.py",
+        WorkloadStyle::Http => "python/conformance/conformance_http.py",
     }
 }
 
-fn python(style: Style, _: &Toolchain, source: &Path) -> Result<Built> {
-    let path = component(style, "python");
-    Ok(built(python_guest::build(source, &path)?, path))
+fn python(style: WorkloadStyle, _: &Toolchain, source: &Path) -> Result<GuestBuild> {
+    let path = component_path(style, "python");
+    Ok(to_guest_build(python_guest::build(source, &path)?, path))
 }
 
-fn go_source(style: Style) -> &'static str {
+fn go_source(style: WorkloadStyle) -> &'static str {
     match style {
-        Style::ShardHandler => "go/conformance/handler",
-        Style::Http => "go/conformance/http",
+        WorkloadStyle::ShardHandler => "go/conformance/handler",
+        WorkloadStyle::Http => "go/conformance/http",
     }
 }
 
-fn go(style: Style, _: &Toolchain, source: &Path) -> Result<Built> {
-    let path = component(style, "go");
-    Ok(built(go_guest::build(source, &style.workload("go"), &path)?, path))
+fn go(style: WorkloadStyle, _: &Toolchain, source: &Path) -> Result<GuestBuild> {
+    let path = component_path(style, "go");
+    Ok(to_guest_build(go_guest::build(source, &style.workload("go"), &path)?, path))
 }
 
-fn built(made: Made, path: PathBuf) -> Built {
-    match made {
-        Made::Component => Built::Component(path),
-        Made::Missing(what) => Built::Missing(what),
+fn to_guest_build(status: BuildStatus, path: PathBuf) -> GuestBuild {
+    match status {
+        BuildStatus::Component => GuestBuild::Component(path),
+        BuildStatus::Missing(what) => GuestBuild::Missing(what),
     }
 }
 
-/// Where a guest's component goes, beside all others.
-fn component(style: Style, language: &str) -> PathBuf {
+/// Returns the output path of a guest's component.
+fn component_path(style: WorkloadStyle, language: &str) -> PathBuf {
     repository().join("target/guests").join(format!("{}.wasm", style.workload(language)))
 }

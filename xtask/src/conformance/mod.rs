@@ -1,26 +1,27 @@
-//! `cargo xtask conformance`: one guest in every language that has an SDK and in both styles, and one suite that all must pass.
+//! `cargo xtask conformance`: builds the same guest in every SDK language and in both styles, and runs one
+//! test suite against all of them.
 //!
-//! `sdk/CONFORMANCE.md` says what the guest does. A language whose tools are missing is left out, with the command that
-//! installs them; one that is there and cannot be built is a failure.
+//! `sdk/CONFORMANCE.md` specifies the guest. A language whose tools are missing is skipped, with a hint on
+//! how to install them. If the tools are present, a failed build is an error.
 
 mod cases;
-mod follower;
+mod client;
 mod languages;
 mod live;
 mod style;
-mod talk;
+mod subscriber;
 
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use shardloom_harness::cluster::{Cluster, Options};
+use shardloom_harness::cluster::{Cluster, ClusterOptions};
 use shardloom_harness::{artefacts, cluster};
 
 use self::cases::CASES;
-use self::languages::{Built, LANGUAGES};
-use self::style::Style;
-use self::talk::Talk;
+use self::client::HandlerClient;
+use self::languages::{GuestBuild, LANGUAGES};
+use self::style::WorkloadStyle;
 use crate::wasm_target::Toolchain;
 use crate::{step, wasm_target};
 
@@ -37,51 +38,52 @@ pub(crate) struct Conformance {
 
 impl Conformance {
     pub(crate) fn run(self) -> Result<()> {
-        let named = |name: &String| LANGUAGES.iter().any(|language| language.name == *name);
-        if let Some(unknown) = self.language.iter().find(|name| !named(name)) {
+        let is_known = |name: &String| LANGUAGES.iter().any(|language| language.name == *name);
+        if let Some(unknown) = self.language.iter().find(|name| !is_known(name)) {
             bail!("there is no SDK for {unknown}: {}", LANGUAGES.map(|language| language.name).join(", "));
         }
         let toolchain = wasm_target::ensure()?;
-        // Some guests are built by it.
+        // Some guests are built with the `shardloom` binary.
         if std::env::var_os("SHARDLOOM_BIN").is_none() {
             artefacts::use_binary(step::build_binary(false)?);
         }
-        let wanted = |name: &str| self.language.is_empty() || self.language.iter().any(|one| one == name);
+        let wanted =
+            |name: &str| self.language.is_empty() || self.language.iter().any(|selected| selected == name);
         let (built, missing) = build(&toolchain, wanted)?;
         if let (true, Some(missing)) = (self.all, missing) {
             bail!("{missing}");
         }
-        hold(&built)
+        run_suite(&built)
     }
 }
 
-/// Builds the guests in every language that this machine has the tools of, and holds all of them to the suite.
-pub(crate) fn hold_to_one_suite(toolchain: &Toolchain) -> Result<()> {
+/// Builds the guests in every language whose tools are installed, and runs the suite against them.
+pub(crate) fn build_and_test(toolchain: &Toolchain) -> Result<()> {
     let (built, _) = build(toolchain, |_| true)?;
-    hold(&built)
+    run_suite(&built)
 }
 
-/// A guest of a language and style, with its component.
-struct Guest {
+/// A built conformance guest.
+struct ConformanceGuest {
     language: &'static str,
-    style: Style,
+    style: WorkloadStyle,
     component: PathBuf,
 }
 
-/// The guests; and what is missing for the last language that is left out, which is said, too.
-type Outcome = (Vec<Guest>, Option<String>);
+/// The built guests, and the missing tools of the last skipped language, which are also printed.
+type BuiltGuests = (Vec<ConformanceGuest>, Option<String>);
 
-fn build(toolchain: &Toolchain, wanted: impl Fn(&str) -> bool) -> Result<Outcome> {
+fn build(toolchain: &Toolchain, wanted: impl Fn(&str) -> bool) -> Result<BuiltGuests> {
     languages::check_list()?;
     let (mut built, mut missing) = (Vec::new(), None);
     for language in LANGUAGES.iter().filter(|language| wanted(language.name)) {
-        for style in Style::ALL {
+        for style in WorkloadStyle::ALL {
             let what = || format!("the guest in {} ({})", language.name, style.name());
             match language.build(style, toolchain).with_context(what)? {
-                Built::Component(component) => {
-                    built.push(Guest { language: language.name, style, component })
+                GuestBuild::Component(component) => {
+                    built.push(ConformanceGuest { language: language.name, style, component })
                 }
-                Built::Missing(what) => {
+                GuestBuild::Missing(what) => {
                     eprintln!("{} ({}) is left out: {what}", language.name, style.name());
                     missing = Some(format!("{}: {what}", language.name));
                 }
@@ -91,27 +93,27 @@ fn build(toolchain: &Toolchain, wanted: impl Fn(&str) -> bool) -> Result<Outcome
     Ok((built, missing))
 }
 
-fn hold(built: &[Guest]) -> Result<()> {
-    // One shard: what a scan shows is all that the suite has written.
-    let cluster = Cluster::start_with(Options { shards: 1, ..Options::of(3)? })?;
+fn run_suite(built: &[ConformanceGuest]) -> Result<()> {
+    // Use one shard, so that a scan returns everything that the suite has written.
+    let cluster = Cluster::start_with(ClusterOptions { shards: 1, ..ClusterOptions::new(3)? })?;
     let mut columns = Vec::new();
-    for Guest { language, style, component } in built {
+    for ConformanceGuest { language, style, component } in built {
         let workload = style.workload(language);
         let component = component.display().to_string();
         let objects = format!("{workload}-objects");
         for (name, scope) in [(&workload, "shard"), (&objects, "object")] {
             let mut deploy = vec!["deploy", &component, "--name", name, "--config", "greeting=hello"];
             deploy.extend(["--state-scope", scope]);
-            deploy.extend(style.deploy());
+            deploy.extend(style.deploy_flags());
             if scope == "object" {
-                deploy.extend(style.read_only());
+                deploy.extend(style.read_only_flags());
             }
             cluster.cli(&deploy).with_context(|| format!("{name}: deploy"))?;
         }
-        let talk = Talk { cluster: &cluster, workload, objects, style: *style };
-        columns.push(CASES.map(|case| (case.check)(&talk)));
+        let client = HandlerClient { cluster: &cluster, workload, object_workload: objects, style: *style };
+        columns.push(CASES.map(|case| (case.check)(&client)));
     }
-    print(built, &columns);
+    print_results(built, &columns);
     let failed = columns.iter().flatten().filter(|result| result.is_err()).count();
     if failed > 0 {
         eprintln!("{}", cluster.logs());
@@ -120,15 +122,15 @@ fn hold(built: &[Guest]) -> Result<()> {
     Ok(())
 }
 
-/// One table: a column for each guest, by language and style.
-fn print(built: &[Guest], columns: &[[Result<()>; CASES.len()]]) {
+/// Prints the results as a table with one column per guest.
+fn print_results(built: &[ConformanceGuest], columns: &[[Result<()>; CASES.len()]]) {
     let width = CASES.iter().map(|case| case.name.len()).max().unwrap_or_default();
-    let shown = |cells: Vec<&str>| cells.iter().map(|cell| format!("  {cell:10}")).collect::<String>();
-    println!("{:width$}{}", "", shown(built.iter().map(|guest| guest.language).collect()));
-    println!("{:width$}{}", "", shown(built.iter().map(|guest| guest.style.name()).collect()));
+    let format_row = |cells: Vec<&str>| cells.iter().map(|cell| format!("  {cell:10}")).collect::<String>();
+    println!("{:width$}{}", "", format_row(built.iter().map(|guest| guest.language).collect()));
+    println!("{:width$}{}", "", format_row(built.iter().map(|guest| guest.style.name()).collect()));
     for (row, case) in CASES.iter().enumerate() {
         let cells = columns.iter().map(|column| if column[row].is_ok() { "ok" } else { "FAILED" });
-        println!("{:width$}{}", case.name, shown(cells.collect()));
+        println!("{:width$}{}", case.name, format_row(cells.collect()));
     }
     for (guest, column) in built.iter().zip(columns) {
         for (case, result) in CASES.iter().zip(column) {
@@ -139,5 +141,5 @@ fn print(built: &[Guest], columns: &[[Result<()>; CASES.len()]]) {
     }
 }
 
-/// How long a line may take from a guest to whoever reads the log.
+/// The time that a guest's log line may take to reach a reader.
 const LOG_MAX: std::time::Duration = cluster::READY_MAX;

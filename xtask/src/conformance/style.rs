@@ -1,108 +1,110 @@
-//! The two styles of a workload, and what the suite says to each.
+//! The two styles of workload, and how the suite calls each.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use shardloom_harness::http::call_path;
-use shardloom_harness::http::{Reply, segment};
+use shardloom_harness::http::{Reply, encode_segment};
 
-/// A style of a workload.
+/// The interface that a workload implements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Style {
-    /// A component of our world, called by key and method.
+pub(super) enum WorkloadStyle {
+    /// A shard handler, which is called by key and method.
     ShardHandler,
-    /// A component of wasi:http, asked at `/KEY/METHOD`.
+    /// A `wasi:http` component, which is called at `/KEY/METHOD`.
     Http,
 }
 
-impl Style {
-    pub(super) const ALL: [Style; 2] = [Style::ShardHandler, Style::Http];
+impl WorkloadStyle {
+    pub(super) const ALL: [WorkloadStyle; 2] = [WorkloadStyle::ShardHandler, WorkloadStyle::Http];
 
-    /// As the table calls it.
+    /// Returns the name used in the results table.
     pub(super) fn name(self) -> &'static str {
         match self {
-            Style::ShardHandler => "handler",
-            Style::Http => "wasi:http",
+            WorkloadStyle::ShardHandler => "handler",
+            WorkloadStyle::Http => "wasi:http",
         }
     }
 
-    /// What the guest of a language is called.
+    /// Returns the workload name of a language's guest.
     pub(super) fn workload(self, language: &str) -> String {
         match self {
-            Style::ShardHandler => format!("conformance-{language}"),
-            Style::Http => format!("conformance-http-{language}"),
+            WorkloadStyle::ShardHandler => format!("conformance-{language}"),
+            WorkloadStyle::Http => format!("conformance-http-{language}"),
         }
     }
 
-    /// What the deploy needs besides.
-    pub(super) fn deploy(self) -> &'static [&'static str] {
+    /// Returns the additional deploy flags.
+    pub(super) fn deploy_flags(self) -> &'static [&'static str] {
         match self {
-            Style::ShardHandler => &[],
-            Style::Http => &["--key-from", "path:1"],
+            WorkloadStyle::ShardHandler => &[],
+            WorkloadStyle::Http => &["--key-from", "path:1"],
         }
     }
 
-    /// What the deploy needs so that a client's `GET` is a question. It takes state that belongs to objects.
-    pub(super) fn read_only(self) -> &'static [&'static str] {
+    /// Returns the deploy flags that make a client's `GET` a query. They require object scope.
+    pub(super) fn read_only_flags(self) -> &'static [&'static str] {
         match self {
-            Style::ShardHandler => &[],
-            Style::Http => &["--read-only", "GET"],
+            WorkloadStyle::ShardHandler => &[],
+            WorkloadStyle::Http => &["--read-only", "GET"],
         }
     }
 
     pub(super) fn path(self, workload: &str, key: &str, method: &str) -> String {
         match self {
-            Style::ShardHandler => call_path(workload, key, method),
-            Style::Http => format!("/w/{}/{}/{}", segment(workload), segment(key), segment(method)),
+            WorkloadStyle::ShardHandler => call_path(workload, key, method),
+            WorkloadStyle::Http => {
+                format!("/w/{}/{}/{}", encode_segment(workload), encode_segment(key), encode_segment(method))
+            }
         }
     }
 
-    /// Checks a refusal of the guest's own: its kind, and how its words begin.
-    pub(super) fn check_refusal(self, reply: &Reply, kind: Refusal, words: &str) -> Result<()> {
-        let (right, said) = match self {
-            Style::ShardHandler => {
+    /// Checks the kind and the message prefix of a rejection by the guest.
+    pub(super) fn check_rejection(self, reply: &Reply, kind: Rejection, message: &str) -> Result<()> {
+        let (is_expected, actual) = match self {
+            WorkloadStyle::ShardHandler => {
                 let problem: Value = reply.json()?;
-                let right = problem["code"] == kind.code() && problem["executed"] == "rolled-back";
-                (right, problem["detail"].as_str().unwrap_or_default().to_owned())
+                let is_expected = problem["code"] == kind.code() && problem["executed"] == "rolled-back";
+                (is_expected, problem["detail"].as_str().unwrap_or_default().to_owned())
             }
-            Style::Http => (reply.status == kind.status(), reply.text()),
+            WorkloadStyle::Http => (reply.status == kind.status(), reply.text()),
         };
-        ensure!(right, "answered {} {said:?} instead of {kind:?}", reply.status);
-        ensure!(said.starts_with(words), "says {said:?} instead of {words:?}");
+        ensure!(is_expected, "answered {} {actual:?} instead of {kind:?}", reply.status);
+        ensure!(actual.starts_with(message), "says {actual:?} instead of {message:?}");
         Ok(())
     }
 }
 
-/// How a guest refuses.
+/// The ways in which a guest rejects a call.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Refusal {
+pub(super) enum Rejection {
     Invalid,
     NotFound,
     Conflict,
     Failed,
-    /// After a write that is to be taken back.
-    TakenBack,
-    /// A write that the host does not take.
+    /// A failure after a write, which must be rolled back.
+    RolledBack,
+    /// A write that the host rejects.
     TooLarge,
 }
 
-impl Refusal {
+impl Rejection {
     fn code(self) -> &'static str {
         match self {
-            Refusal::Invalid | Refusal::TooLarge => "invalid",
-            Refusal::NotFound => "not-found",
-            Refusal::Conflict => "conflict",
-            Refusal::Failed | Refusal::TakenBack => "failed",
+            Rejection::Invalid | Rejection::TooLarge => "invalid",
+            Rejection::NotFound => "not-found",
+            Rejection::Conflict => "conflict",
+            Rejection::Failed | Rejection::RolledBack => "failed",
         }
     }
 
-    /// Below 500 the writes of a request of wasi:http stay.
+    /// Returns the HTTP status. A `wasi:http` request's writes are committed if the status is below 500.
     fn status(self) -> u16 {
         match self {
-            Refusal::Invalid => 400,
-            Refusal::NotFound => 404,
-            Refusal::Conflict => 409,
-            Refusal::Failed => 422,
-            Refusal::TakenBack | Refusal::TooLarge => 500,
+            Rejection::Invalid => 400,
+            Rejection::NotFound => 404,
+            Rejection::Conflict => 409,
+            Rejection::Failed => 422,
+            Rejection::RolledBack | Rejection::TooLarge => 500,
         }
     }
 }

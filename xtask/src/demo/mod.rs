@@ -1,9 +1,10 @@
-//! `cargo xtask demo`: three nodes, a real text, a leader killed in mid-stream, and every count checked.
+//! `cargo xtask demo`: counts the words of a text on three nodes, kills the leader midway, and checks every
+//! count.
 
-mod heal;
+mod failover;
 mod report;
 mod stream;
-mod words;
+mod tokenizer;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,21 +17,20 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::ProgressBar;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::mount::Disks;
+use shardloom_harness::mount::DiskKind;
 use shardloom_harness::network::Network;
-use shardloom_harness::{Options, artefacts};
+use shardloom_harness::{ClusterOptions, artefacts};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use crate::{guests, step, wasm_target};
 
-/// The guest that is deployed, and the name it is deployed under.
+/// The guest that is deployed, and its workload name.
 const WORKLOAD: &str = "word-count";
-/// How many nodes take part.
 const NODES: usize = 3;
-/// How often the stream's progress is looked at.
+/// The interval at which the stream's progress is polled.
 const POLL: Duration = Duration::from_millis(5);
-/// The text that is on every Debian machine.
+/// A text that exists on every Debian machine.
 const DEBIAN_TEXT: &str = "/usr/share/common-licenses/GPL-3";
 
 /// Count the words of a text on three nodes, kill the leader in the middle of it, and check every count.
@@ -46,7 +46,7 @@ pub(crate) struct Demo {
 
 impl Demo {
     pub(crate) fn run(self) -> Result<()> {
-        let text = self.text()?;
+        let text = self.read_text()?;
         guests::build_rust(&wasm_target::ensure()?)?;
         artefacts::use_binary(step::build_binary(false)?);
 
@@ -55,24 +55,24 @@ impl Demo {
             signal_hook::flag::register(signal, interrupted.clone())?;
         }
         let mut cluster = start()?;
-        let shown = show(&mut cluster, &text, &interrupted);
-        if shown.is_err() {
+        let result = run_demo(&mut cluster, &text, &interrupted);
+        if result.is_err() {
             eprintln!("{}", cluster.logs());
         }
-        shown?;
+        result?;
         if !self.once && !interrupted.load(Ordering::Relaxed) {
             leave_running(&cluster)?;
         }
         Ok(())
     }
 
-    /// The text: the one given, else one that is surely there.
-    fn text(&self) -> Result<String> {
-        let own = artefacts::workspace().join("LICENSE");
+    /// Reads the given text, or a default that is known to exist.
+    fn read_text(&self) -> Result<String> {
+        let license = artefacts::workspace().join("LICENSE");
         let path = match &self.file {
             Some(path) => path.as_path(),
             None if Path::new(DEBIAN_TEXT).exists() => Path::new(DEBIAN_TEXT),
-            None => own.as_path(),
+            None => license.as_path(),
         };
         let bytes = std::fs::read(path).with_context(|| path.display().to_string())?;
         println!("text: {}, {} bytes", path.display(), bytes.len());
@@ -83,25 +83,25 @@ impl Demo {
 fn start() -> Result<Cluster> {
     let spinner = ProgressBar::new_spinner();
     spinner.enable_steady_tick(std::time::Duration::from_millis(120));
-    let shown = spinner.clone();
-    let options = Options {
-        disks: Disks::default(),
+    let progress_spinner = spinner.clone();
+    let options = ClusterOptions {
+        disks: DiskKind::default(),
         nodes: NODES,
         shards: 1024,
         replicas: 3,
         network: Network::localhost(),
         binary: None,
         flags: Vec::new(),
-        first_flags: Vec::new(),
-        progress: Box::new(move |what| shown.set_message(what.to_owned())),
+        bootstrap_flags: Vec::new(),
+        progress: Box::new(move |what| progress_spinner.set_message(what.to_owned())),
     };
     let cluster = Cluster::start_with(options);
     spinner.finish_and_clear();
     cluster
 }
 
-/// Everything that the demo shows, in order.
-fn show(cluster: &mut Cluster, text: &str, interrupted: &AtomicBool) -> Result<()> {
+/// Runs the steps of the demo.
+fn run_demo(cluster: &mut Cluster, text: &str, interrupted: &AtomicBool) -> Result<()> {
     let status = cluster.status(0)?;
     println!("cluster {} serves {} shards:", status.cluster_id, status.shards.total);
     for node in &status.nodes {
@@ -110,39 +110,39 @@ fn show(cluster: &mut Cluster, text: &str, interrupted: &AtomicBool) -> Result<(
     cluster.deploy(WORKLOAD, WORKLOAD, &[]).context("the deploy failed")?;
     println!("deployed {WORKLOAD} on all nodes");
 
-    let expected = words::count(text);
+    let expected = tokenizer::count(text);
     ensure!(!expected.is_empty(), "the text has no words");
     let calls = stream_and_kill(cluster, text, interrupted)?;
     let counted = stream::read_all(&urls(cluster), &expected, interrupted)?;
-    let wrong: Vec<String> = expected
+    let mismatches: Vec<String> = expected
         .iter()
         .filter(|(word, count)| counted.get(*word).map(|found| found.total) != Some(**count))
         .map(|(word, count)| {
             format!("{word}: expected {count}, got {:?}", counted.get(word).map(|found| found.total))
         })
         .collect();
-    ensure!(wrong.is_empty(), "{} counts are wrong: {}", wrong.len(), wrong.join("; "));
+    ensure!(mismatches.is_empty(), "{} counts are wrong: {}", mismatches.len(), mismatches.join("; "));
     println!("all {} counts are correct ({} words total)\n", expected.len(), expected.values().sum::<u64>());
 
-    let status = cluster.status(cluster.any()?)?;
-    print!("{}", report::commonest(&counted, &status)?);
-    print!("{}", report::spread(&calls, &status));
+    let status = cluster.status(cluster.first_running()?)?;
+    print!("{}", report::top_words(&counted, &status)?);
+    print!("{}", report::distribution(&calls, &status));
     Ok(())
 }
 
-/// Counts the words, and kills the leader when half of them are counted.
+/// Counts the words, and kills the leader halfway through.
 fn stream_and_kill(
     cluster: &mut Cluster,
     text: &str,
     interrupted: &AtomicBool,
 ) -> Result<BTreeMap<String, u64>> {
-    let (nodes, half, made) = (urls(cluster), words::words(text).count() / 2, AtomicUsize::new(0));
+    let (nodes, half, completed) = (urls(cluster), tokenizer::words(text).count() / 2, AtomicUsize::new(0));
     thread::scope(|scope| {
-        let stream = scope.spawn(|| stream::add_all(&nodes, text, interrupted, &made));
-        while made.load(Ordering::Relaxed) < half && !stream.is_finished() {
+        let stream = scope.spawn(|| stream::add_all(&nodes, text, interrupted, &completed));
+        while completed.load(Ordering::Relaxed) < half && !stream.is_finished() {
             thread::sleep(POLL);
         }
-        let killed = if stream.is_finished() { Ok(()) } else { heal::kill_leader(cluster) };
+        let killed = if stream.is_finished() { Ok(()) } else { failover::kill_leader(cluster) };
         let calls = stream.join().map_err(|_| anyhow!("the stream of calls panicked"))??;
         killed.map(|()| calls)
     })
@@ -152,13 +152,13 @@ fn urls(cluster: &Cluster) -> Vec<String> {
     cluster.running().map(|node| cluster.url(node.index, "")).collect()
 }
 
-/// Waits for Ctrl-C, with the cluster there to play with.
+/// Keeps the cluster running for the user to try, until Ctrl-C.
 fn leave_running(cluster: &Cluster) -> Result<()> {
     println!("\nthe cluster keeps running until you press Ctrl-C:");
     for node in cluster.running() {
         println!("  http://{}", node.addresses.http);
     }
-    let first = cluster.any()?;
+    let first = cluster.first_running()?;
     println!("try this in another terminal:");
     println!("  export SHARDLOOM_SERVER={}", cluster.url(first, ""));
     println!("  export SHARDLOOM_ADMIN_TOKEN={}", cluster.token());

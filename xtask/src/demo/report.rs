@@ -1,21 +1,21 @@
-//! What the demo prints about words, shards and nodes.
+//! The tables of words, shards and nodes that the demo prints.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use shardloom_api::status::Status;
 
-use super::stream::Counted;
+use super::stream::WordCount;
 
-/// How many of the commonest words are shown.
-const SHOWN: usize = 10;
+/// The number of most frequent words to show.
+const TOP_WORDS: usize = 10;
 
-/// The commonest words, with shard and node.
-pub(crate) fn commonest(counted: &BTreeMap<String, Counted>, status: &Status) -> Result<String> {
-    let mut words: Vec<(&String, &Counted)> = counted.iter().collect();
+/// Formats the most frequent words, with their shards and nodes.
+pub(crate) fn top_words(counted: &BTreeMap<String, WordCount>, status: &Status) -> Result<String> {
+    let mut words: Vec<(&String, &WordCount)> = counted.iter().collect();
     words.sort_by_key(|(word, counted)| (std::cmp::Reverse(counted.total), *word));
     let mut text = format!("{:<16} {:>7} {:>6}  node\n", "word", "count", "shard");
-    for (word, Counted { total, stamp }) in words.into_iter().take(SHOWN) {
+    for (word, WordCount { total, stamp }) in words.into_iter().take(TOP_WORDS) {
         let node = status.nodes.iter().find(|node| node.id == stamp.node);
         let node =
             node.with_context(|| format!("got a reply from {}, which is not a cluster member", stamp.node))?;
@@ -24,8 +24,8 @@ pub(crate) fn commonest(counted: &BTreeMap<String, Counted>, status: &Status) ->
     Ok(text)
 }
 
-/// How shards and calls spread over the nodes.
-pub(crate) fn spread(calls: &BTreeMap<String, u64>, status: &Status) -> String {
+/// Formats the distribution of shards and calls over the nodes.
+pub(crate) fn distribution(calls: &BTreeMap<String, u64>, status: &Status) -> String {
     let mut text = format!("\n{:<16} {:>7} {:>8}\n", "node", "shards", "calls");
     for node in &status.nodes {
         let ran = calls.get(&node.id).copied().unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Many calls, a few in flight, through all nodes in turn.
+//! Sends many calls with bounded concurrency, round-robin over the nodes.
 //!
-//! A call that writes has an idempotency key: where its node is lost on the way, it is made again through another one, and is carried out
-//! once all the same.
+//! Each writing call has an idempotency key. If its node fails, the call is retried through another node and
+//! still runs exactly once.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,99 +13,99 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use shardloom_harness::http::call_path;
-use shardloom_harness::http::{Http, Reply, Stamp};
+use shardloom_harness::http::{HttpClient, OwnerStamp, Reply};
 
 use super::WORKLOAD;
-use super::words::words;
+use super::tokenizer::words;
 
-/// How many calls are in flight. Enough to keep two cores busy.
+/// The number of calls in flight, enough to keep two cores busy.
 const IN_FLIGHT: usize = 12;
-/// How many calls are prepared ahead.
-const AHEAD: usize = 64;
-/// How long a call is tried again.
+/// The number of calls that are queued ahead.
+const QUEUE_LENGTH: usize = 64;
+/// The time for which a call is retried.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// How long before the next node is asked.
+/// The delay before retrying on the next node.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// What one call was answered.
+/// The reply to one call.
 #[derive(Clone, Debug)]
-pub(crate) struct Counted {
+pub(crate) struct WordCount {
     /// The word's total after the call.
     pub(crate) total: u64,
-    /// Who answered.
-    pub(crate) stamp: Stamp,
+    /// The node and shard that replied.
+    pub(crate) stamp: OwnerStamp,
 }
 
-/// One call to make.
-struct Call {
-    turn: usize,
+/// A queued call.
+struct WordCall {
+    sequence: usize,
     word: String,
 }
 
-/// Counts every word of a text, one call each, and returns how many calls each node ran.
-/// `made` counts those that were answered.
+/// Counts every word of a text with one call each, and returns the number of calls that each node ran.
+/// `completed` tracks the progress.
 pub(crate) fn add_all(
     nodes: &[String],
     text: &str,
     interrupted: &AtomicBool,
-    made: &AtomicUsize,
+    completed: &AtomicUsize,
 ) -> Result<BTreeMap<String, u64>> {
     let mut calls = BTreeMap::new();
     let total = words(text).count();
-    let begun = Instant::now();
-    in_turn(nodes, "add", words(text), total, interrupted, |_, counted| {
-        made.fetch_add(1, Ordering::Relaxed);
+    let started = Instant::now();
+    call_all(nodes, "add", words(text), total, interrupted, |_, counted| {
+        completed.fetch_add(1, Ordering::Relaxed);
         *calls.entry(counted.stamp.node).or_default() += 1;
     })?;
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     println!("{total} calls in {seconds:.1} s ({:.0} calls/s)", total as f64 / seconds);
     Ok(calls)
 }
 
-/// Reads the count of every word that should be there.
+/// Reads the count of every expected word.
 pub(crate) fn read_all(
     nodes: &[String],
     expected: &BTreeMap<String, u64>,
     interrupted: &AtomicBool,
-) -> Result<BTreeMap<String, Counted>> {
+) -> Result<BTreeMap<String, WordCount>> {
     let mut found = BTreeMap::new();
     let words = expected.keys().cloned();
-    in_turn(nodes, "get", words, expected.len(), interrupted, |word, counted| {
+    call_all(nodes, "get", words, expected.len(), interrupted, |word, counted| {
         found.insert(word, counted);
     })?;
     Ok(found)
 }
 
-/// Makes one call for each word through each node in turn, a few in flight.
-fn in_turn(
+/// Makes one call per word, round-robin over the nodes and with bounded concurrency.
+fn call_all(
     nodes: &[String],
     method: &str,
     words: impl Iterator<Item = String> + Send,
     total: usize,
     interrupted: &AtomicBool,
-    mut each: impl FnMut(String, Counted),
+    mut on_reply: impl FnMut(String, WordCount),
 ) -> Result<()> {
     let style = ProgressStyle::with_template("{msg} {bar:40} {pos}/{len} {per_sec} {eta} left")?;
     let bar = ProgressBar::new(total as u64).with_style(style).with_message(method.to_owned());
-    let (calls, to_make) = sync_channel::<Call>(AHEAD);
-    let (answers, answered) = sync_channel(AHEAD);
-    let to_make = Mutex::new(to_make);
-    let http = Http::with_connections(IN_FLIGHT);
-    // Set at the first failure: what is still queued is then dropped.
-    let enough = AtomicBool::new(false);
+    let (calls, queue) = sync_channel::<WordCall>(QUEUE_LENGTH);
+    let (answers, answered) = sync_channel(QUEUE_LENGTH);
+    let queue = Mutex::new(queue);
+    let http = HttpClient::with_connections(IN_FLIGHT);
+    // Set on the first failure, after which queued calls are dropped.
+    let has_failed = AtomicBool::new(false);
 
     thread::scope(|scope| {
         for _ in 0..IN_FLIGHT {
             let answers = answers.clone();
-            let (http, to_make, enough) = (&http, &to_make, &enough);
-            scope.spawn(move || work(http, nodes, method, to_make, &answers, enough));
+            let (http, queue, has_failed) = (&http, &queue, &has_failed);
+            scope.spawn(move || work(http, nodes, method, queue, &answers, has_failed));
         }
         drop(answers);
-        let stop = || interrupted.load(Ordering::Relaxed) || enough.load(Ordering::Relaxed);
+        let stop = || interrupted.load(Ordering::Relaxed) || has_failed.load(Ordering::Relaxed);
         let feeder = scope.spawn(move || {
-            for (turn, word) in words.enumerate() {
-                if stop() || calls.send(Call { turn, word }).is_err() {
+            for (sequence, word) in words.enumerate() {
+                if stop() || calls.send(WordCall { sequence, word }).is_err() {
                     break;
                 }
             }
@@ -117,10 +117,10 @@ fn in_turn(
                 Ok((word, counted)) => {
                     count += 1;
                     bar.inc(1);
-                    each(word, counted);
+                    on_reply(word, counted);
                 }
                 Err(error) => {
-                    enough.store(true, Ordering::Relaxed);
+                    has_failed.store(true, Ordering::Relaxed);
                     failed = Some(failed.unwrap_or(error));
                 }
             }
@@ -138,42 +138,48 @@ fn in_turn(
     })
 }
 
-/// Makes calls until there are none left, or one fails for good.
+/// Makes queued calls until none remain or one fails permanently.
 fn work(
-    http: &Http,
+    http: &HttpClient,
     nodes: &[String],
     method: &str,
-    to_make: &Mutex<Receiver<Call>>,
-    answers: &SyncSender<Result<(String, Counted)>>,
-    enough: &AtomicBool,
+    queue: &Mutex<Receiver<WordCall>>,
+    answers: &SyncSender<Result<(String, WordCount)>>,
+    has_failed: &AtomicBool,
 ) {
     loop {
-        let next = to_make.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        let Ok(Call { turn, word }) = next else { return };
-        if enough.load(Ordering::Relaxed) {
+        let next = queue.lock().unwrap_or_else(PoisonError::into_inner).recv();
+        let Ok(WordCall { sequence, word }) = next else { return };
+        if has_failed.load(Ordering::Relaxed) {
             continue;
         }
-        let counted =
-            call(http, nodes, turn, &word, method).with_context(|| format!("the call for {word:?} failed"));
+        let counted = call(http, nodes, sequence, &word, method)
+            .with_context(|| format!("the call for {word:?} failed"));
         if answers.send(counted.map(|counted| (word, counted))).is_err() {
             return;
         }
     }
 }
 
-/// Makes one call; where a node does not answer, or says that it may be tried again, the next one is asked.
-pub(crate) fn call(http: &Http, nodes: &[String], turn: usize, word: &str, method: &str) -> Result<Counted> {
+/// Makes one call. Retries on the next node if a node does not reply or returns a retryable error.
+pub(crate) fn call(
+    http: &HttpClient,
+    nodes: &[String],
+    sequence: usize,
+    word: &str,
+    method: &str,
+) -> Result<WordCount> {
     let path = call_path(WORKLOAD, word, method);
-    let key = format!("{method}-{turn}");
+    let key = format!("{method}-{sequence}");
     let end = Instant::now() + RETRY_MAX;
-    let mut turn = turn;
+    let mut sequence = sequence;
     loop {
-        let ask = http.ask("POST", format!("{}{path}", nodes[turn % nodes.len()]));
-        let reply = match ask.header("idempotency-key", &key).send() {
+        let request = http.request("POST", format!("{}{path}", nodes[sequence % nodes.len()]));
+        let reply = match request.header("idempotency-key", &key).send() {
             Ok(reply) => reply,
             Err(error) if Instant::now() >= end => return Err(error),
             Err(_) => {
-                turn += 1;
+                sequence += 1;
                 thread::sleep(RETRY_PAUSE);
                 continue;
             }
@@ -184,19 +190,19 @@ pub(crate) fn call(http: &Http, nodes: &[String], turn: usize, word: &str, metho
                 .trim()
                 .parse()
                 .with_context(|| format!("unexpected reply {:?}", reply.text()))?;
-            return Ok(Counted {
+            return Ok(WordCount {
                 total,
-                stamp: reply.stamp().context("the reply does not identify its node")?,
+                stamp: reply.owner_stamp().context("the reply does not identify its node")?,
             });
         }
-        if !may_be_tried_again(&reply) || Instant::now() >= end {
+        if !is_retryable(&reply) || Instant::now() >= end {
             bail!("status {}: {}", reply.status, reply.text());
         }
-        turn += 1;
+        sequence += 1;
         thread::sleep(RETRY_PAUSE);
     }
 }
 
-fn may_be_tried_again(reply: &Reply) -> bool {
+fn is_retryable(reply: &Reply) -> bool {
     reply.json::<serde_json::Value>().is_ok_and(|problem| problem["retryable"] == true)
 }

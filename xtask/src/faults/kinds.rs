@@ -1,4 +1,4 @@
-//! What is done to the nodes: one kind of fault each.
+//! The kinds of fault, and how to inject them.
 
 use std::thread;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use shardloom_harness::fault::Fault;
 use shardloom_harness::sites::Sites;
 use shardloom_harness::until;
 
-use super::sick;
+use super::environment;
 
-/// How many nodes are hurt, or watch.
+/// The cluster size, including the nodes that are not affected.
 pub(super) const NODES: usize = 3;
-/// How long the load runs on after a fault, before the next step.
+/// The time that the load continues after a fault, before the next step.
 const AFTER: Duration = Duration::from_secs(6);
-/// How long a halted node stays halted.
-const HALT: Duration = Duration::from_secs(10);
-/// How long the cluster may take to be whole again.
-const WHOLE_MAX: Duration = Duration::from_secs(90);
+/// How long a node stays paused.
+const PAUSE_DURATION: Duration = Duration::from_secs(10);
+/// The time that the cluster may take to recover.
+const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Kind {
+pub(super) enum FaultKind {
     /// kill -9 of an owner that does not lead.
     KillOwner,
     /// kill -9 of the leader.
@@ -82,121 +82,121 @@ pub(super) enum Kind {
     Bank,
 }
 
-impl Kind {
-    pub(super) const ALL: [Kind; 27] = [
-        Kind::KillOwner,
-        Kind::KillLeader,
-        Kind::KillBoth,
-        Kind::HaltOwner,
-        Kind::HaltLeader,
-        Kind::Terminate,
-        Kind::KillAll,
-        Kind::CutOff,
-        Kind::CutOffLeader,
-        Kind::Mute,
-        Kind::Deaf,
-        Kind::TwoApart,
-        Kind::TwoSites,
-        Kind::Loss,
-        Kind::Delay,
-        Kind::FailedSync,
-        Kind::FullDisk,
-        Kind::PowerCut,
-        Kind::ClockSteps,
-        Kind::TornTail,
-        Kind::CutShort,
-        Kind::Garbage,
-        Kind::BitInLog,
-        Kind::BitInState,
-        Kind::NoState,
-        Kind::OnlyIdentity,
-        Kind::Bank,
+impl FaultKind {
+    pub(super) const ALL: [FaultKind; 27] = [
+        FaultKind::KillOwner,
+        FaultKind::KillLeader,
+        FaultKind::KillBoth,
+        FaultKind::HaltOwner,
+        FaultKind::HaltLeader,
+        FaultKind::Terminate,
+        FaultKind::KillAll,
+        FaultKind::CutOff,
+        FaultKind::CutOffLeader,
+        FaultKind::Mute,
+        FaultKind::Deaf,
+        FaultKind::TwoApart,
+        FaultKind::TwoSites,
+        FaultKind::Loss,
+        FaultKind::Delay,
+        FaultKind::FailedSync,
+        FaultKind::FullDisk,
+        FaultKind::PowerCut,
+        FaultKind::ClockSteps,
+        FaultKind::TornTail,
+        FaultKind::CutShort,
+        FaultKind::Garbage,
+        FaultKind::BitInLog,
+        FaultKind::BitInState,
+        FaultKind::NoState,
+        FaultKind::OnlyIdentity,
+        FaultKind::Bank,
     ];
 
-    /// Whether calls through nodes that are not hurt may fail: only where no majority is left.
+    /// Returns whether calls through unaffected nodes may fail, which is only allowed if no majority remains.
     pub(super) fn may_fail(self) -> bool {
-        matches!(self, Kind::KillBoth | Kind::KillAll | Kind::PowerCut | Kind::TwoSites)
+        matches!(self, FaultKind::KillBoth | FaultKind::KillAll | FaultKind::PowerCut | FaultKind::TwoSites)
     }
 
-    /// Which nodes are hurt; `turn` picks among those that are alike.
-    pub(super) fn victims(self, cluster: &Cluster, turn: usize) -> Result<Vec<usize>> {
+    /// Returns the affected nodes. `choice` selects among equivalent ones.
+    pub(super) fn victims(self, cluster: &Cluster, choice: usize) -> Result<Vec<usize>> {
         let (leader, nodes) = (cluster.leader()?, cluster.size());
-        let other = (leader + 1 + turn % (nodes - 1)) % nodes;
+        let other = (leader + 1 + choice % (nodes - 1)) % nodes;
         Ok(match self {
-            Kind::KillLeader | Kind::HaltLeader | Kind::CutOffLeader => vec![leader],
-            Kind::KillBoth => vec![leader, other],
-            Kind::KillAll | Kind::PowerCut => (0..nodes).collect(),
-            Kind::TwoApart | Kind::Delay => (0..nodes).filter(|index| *index != leader).collect(),
-            Kind::TwoSites => Sites::of(cluster)?.smaller,
-            Kind::Loss => Vec::new(),
-            Kind::ClockSteps if turn.is_multiple_of(2) => vec![leader],
+            FaultKind::KillLeader | FaultKind::HaltLeader | FaultKind::CutOffLeader => vec![leader],
+            FaultKind::KillBoth => vec![leader, other],
+            FaultKind::KillAll | FaultKind::PowerCut => (0..nodes).collect(),
+            FaultKind::TwoApart | FaultKind::Delay => (0..nodes).filter(|index| *index != leader).collect(),
+            FaultKind::TwoSites => Sites::split(cluster)?.smaller,
+            FaultKind::Loss => Vec::new(),
+            FaultKind::ClockSteps if choice.is_multiple_of(2) => vec![leader],
             _ => vec![other],
         })
     }
 
-    /// Hurts these nodes, and has them back; says what was done where the kind does not.
-    pub(super) fn inflict(self, cluster: &mut Cluster, victims: &[usize], seed: u64) -> Result<String> {
+    /// Injects the fault and recovers the nodes. Returns any details that the kind does not imply.
+    pub(super) fn inject(self, cluster: &mut Cluster, victims: &[usize], seed: u64) -> Result<String> {
         if let Some(fault) = self.fault() {
-            return sick::inflict(fault, cluster, victims, seed);
+            return environment::inject(fault, cluster, victims, seed);
         }
         self.signal(cluster, victims).map(|()| String::new())
     }
 
-    /// What befalls the cluster, if it is more than a signal.
+    /// Returns the harness fault, if this kind is more than a signal.
     pub(super) fn fault(self) -> Option<Fault> {
         Some(match self {
-            Kind::CutOff | Kind::CutOffLeader => Fault::CutOff,
-            Kind::Mute => Fault::Mute,
-            Kind::Deaf => Fault::Deaf,
-            Kind::TwoApart => Fault::TwoApart,
-            Kind::TwoSites => Fault::TwoSites,
-            Kind::Loss => Fault::Loss,
-            Kind::FailedSync => Fault::FailedSync,
-            Kind::FullDisk => Fault::FullDisk,
-            Kind::PowerCut => Fault::PowerCut,
-            Kind::ClockSteps => Fault::ClockSteps,
-            Kind::TornTail => Fault::Damaged(Damage::TornTail),
-            Kind::CutShort => Fault::Damaged(Damage::CutShort),
-            Kind::Garbage => Fault::Damaged(Damage::Garbage),
-            Kind::BitInLog => Fault::Damaged(Damage::BitInLog),
-            Kind::BitInState => Fault::Damaged(Damage::BitInState),
-            Kind::NoState => Fault::Damaged(Damage::NoState),
-            Kind::OnlyIdentity => Fault::Damaged(Damage::OnlyIdentity),
-            Kind::KillOwner
-            | Kind::KillLeader
-            | Kind::KillBoth
-            | Kind::HaltOwner
-            | Kind::HaltLeader
-            | Kind::Terminate
-            | Kind::KillAll
-            | Kind::Delay
-            | Kind::Bank => return None,
+            FaultKind::CutOff | FaultKind::CutOffLeader => Fault::Isolated,
+            FaultKind::Mute => Fault::Mute,
+            FaultKind::Deaf => Fault::Deaf,
+            FaultKind::TwoApart => Fault::PartialPartition,
+            FaultKind::TwoSites => Fault::TwoSites,
+            FaultKind::Loss => Fault::Loss,
+            FaultKind::FailedSync => Fault::FailedSync,
+            FaultKind::FullDisk => Fault::FullDisk,
+            FaultKind::PowerCut => Fault::PowerCut,
+            FaultKind::ClockSteps => Fault::ClockSteps,
+            FaultKind::TornTail => Fault::Damaged(Damage::TornTail),
+            FaultKind::CutShort => Fault::Damaged(Damage::Truncated),
+            FaultKind::Garbage => Fault::Damaged(Damage::Garbage),
+            FaultKind::BitInLog => Fault::Damaged(Damage::BitInLog),
+            FaultKind::BitInState => Fault::Damaged(Damage::BitInState),
+            FaultKind::NoState => Fault::Damaged(Damage::NoState),
+            FaultKind::OnlyIdentity => Fault::Damaged(Damage::OnlyIdentity),
+            FaultKind::KillOwner
+            | FaultKind::KillLeader
+            | FaultKind::KillBoth
+            | FaultKind::HaltOwner
+            | FaultKind::HaltLeader
+            | FaultKind::Terminate
+            | FaultKind::KillAll
+            | FaultKind::Delay
+            | FaultKind::Bank => return None,
         })
     }
 
-    /// Hurts these nodes by a signal, and has them back.
+    /// Injects a signal-based fault and recovers the nodes.
     pub(super) fn signal(self, cluster: &mut Cluster, victims: &[usize]) -> Result<()> {
         match self {
-            Kind::KillOwner | Kind::KillLeader => kill(cluster, victims, AFTER),
-            Kind::KillBoth | Kind::KillAll => kill(cluster, victims, Duration::ZERO),
-            Kind::HaltOwner | Kind::HaltLeader => halt(cluster, victims),
-            Kind::Terminate => terminate(cluster, victims),
-            // Faults of the bank are of other kinds, and a fault is no signal.
+            FaultKind::KillOwner | FaultKind::KillLeader => kill(cluster, victims, AFTER),
+            FaultKind::KillBoth | FaultKind::KillAll => kill(cluster, victims, Duration::ZERO),
+            FaultKind::HaltOwner | FaultKind::HaltLeader => pause(cluster, victims),
+            FaultKind::Terminate => terminate(cluster, victims),
+            // The bank uses other kinds for its faults, and harness faults are not signals.
             _ => Ok(()),
         }
     }
 }
 
-fn kill(cluster: &mut Cluster, victims: &[usize], away: Duration) -> Result<()> {
+fn kill(cluster: &mut Cluster, victims: &[usize], downtime: Duration) -> Result<()> {
     victims.iter().try_for_each(|victim| cluster.kill(*victim))?;
-    thread::sleep(away);
+    thread::sleep(downtime);
     victims.iter().try_for_each(|victim| cluster.restart(*victim))
 }
 
-fn halt(cluster: &mut Cluster, victims: &[usize]) -> Result<()> {
-    victims.iter().try_for_each(|victim| cluster.stop(*victim))?;
-    thread::sleep(HALT);
-    victims.iter().try_for_each(|victim| cluster.cont(*victim))
+fn pause(cluster: &mut Cluster, victims: &[usize]) -> Result<()> {
+    victims.iter().try_for_each(|victim| cluster.pause(*victim))?;
+    thread::sleep(PAUSE_DURATION);
+    victims.iter().try_for_each(|victim| cluster.resume(*victim))
 }
 
 fn terminate(cluster: &mut Cluster, victims: &[usize]) -> Result<()> {
@@ -204,13 +204,13 @@ fn terminate(cluster: &mut Cluster, victims: &[usize]) -> Result<()> {
     victims.iter().try_for_each(|victim| cluster.restart(*victim))
 }
 
-/// Waits until all nodes live and own something, and nothing moves any more.
-pub(super) fn whole(cluster: &mut Cluster) -> Result<()> {
-    cluster.wait_for_members(cluster.size(), WHOLE_MAX)?;
-    until("shards on every node", WHOLE_MAX, || {
-        let nodes = cluster.status(cluster.any()?)?.nodes;
+/// Waits until all nodes are live and own shards, and no shard is moving.
+pub(super) fn wait_until_healthy(cluster: &mut Cluster) -> Result<()> {
+    cluster.wait_for_members(cluster.size(), RECOVERY_MAX)?;
+    until("shards on every node", RECOVERY_MAX, || {
+        let nodes = cluster.status(cluster.first_running()?)?.nodes;
         ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
         Ok(())
     })?;
-    cluster.wait_until_settled(WHOLE_MAX)
+    cluster.wait_until_settled(RECOVERY_MAX)
 }

@@ -1,5 +1,5 @@
-//! What people do to a node itself, while the loads and the commands go on: it starts again with other flags, or is drained, removed, and
-//! joins anew on an empty disk.
+//! Membership changes during the load and the commands. A node restarts with different flags, or is drained,
+//! removed and rejoined with an empty disk.
 
 use std::fs;
 use std::path::Path;
@@ -7,61 +7,63 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::wait::Hopeless;
+use shardloom_harness::wait::FatalError;
 
-/// How long a step may take while others work on the cluster, too.
+/// The timeout for a step, which allows for concurrent admin operations.
 const STEP_MAX: Duration = Duration::from_secs(120);
 
-/// Does one of them to a node, or none: as the seed says.
+/// Applies one of the changes to a node, or none, depending on the seed.
 pub(super) fn change(cluster: &mut Cluster, node: usize, seed: u64) -> Result<String> {
     match seed % 4 {
-        1 => start_differently(cluster, node, seed)
+        1 => restart_with_new_flags(cluster, node, seed)
             .map(|()| format!("; node {node} has started with other flags")),
-        3 => join_anew(cluster, node).map(|()| format!("; node {node} was removed, and has joined anew")),
+        3 => remove_and_rejoin(cluster, node)
+            .map(|()| format!("; node {node} was removed, and has joined anew")),
         _ => Ok(String::new()),
     }
 }
 
-fn start_differently(cluster: &mut Cluster, node: usize, seed: u64) -> Result<()> {
+fn restart_with_new_flags(cluster: &mut Cluster, node: usize, seed: u64) -> Result<()> {
     cluster.terminate(node)?;
     let label = format!("run={seed}");
     let flags = ["--label", &label, "--zone", "moved", "--capacity", "90"].map(str::to_owned);
     cluster.restart_with(node, &flags)
 }
 
-fn join_anew(cluster: &mut Cluster, node: usize) -> Result<()> {
+fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
     let id = cluster.id_of(node)?;
-    for words in [&["node", "drain", &id, "--wait", "60"][..], &["node", "remove", &id]] {
-        // Others drain nodes and take them back, too.
-        cluster.wait("a node that is drained and removed", STEP_MAX, |cluster| match cluster.cli(words) {
+    for args in [&["node", "drain", &id, "--wait", "60"][..], &["node", "remove", &id]] {
+        // The operator also drains nodes and adds them back.
+        cluster.wait("a node that is drained and removed", STEP_MAX, |cluster| match cluster.cli(args) {
             Err(error) if error.to_string().contains("no node") => Ok(()),
-            said => said.map(drop),
+            result => result.map(drop),
         })?;
     }
-    let status = cluster.node_mut(node).ended(STEP_MAX)?;
+    let status = cluster.node_mut(node).wait_for_exit(STEP_MAX)?;
     ensure!(status.code() == Some(1), "a node that was removed ended with {status}");
-    clear(&cluster.node(node).data())?;
+    clear(&cluster.node(node).data_directory())?;
     let end = Instant::now() + STEP_MAX;
     loop {
         let token = cluster.create_token()?;
         let flags = cluster.join_flags(&token)?;
         cluster.restart_with(node, &flags)?;
-        let let_in =
-            cluster.wait("the node to be let in", STEP_MAX, |cluster| match cluster.node(node).runs() {
+        let joined = cluster.wait("the node to be let in", STEP_MAX, |cluster| {
+            match cluster.node(node).is_running() {
                 true => cluster.status(node).map(drop),
-                false => Err(Hopeless("it has ended".into()).into()),
-            });
-        // A token is good only while somebody leads who has seen it made, and the fault may come now: then the node
-        // says that it needs another one.
-        if let_in.is_ok() || cluster.node(node).runs() || Instant::now() >= end {
-            return let_in;
+                false => Err(FatalError("it has ended".into()).into()),
+            }
+        });
+        // A token is valid only while the leader is a node that saw its creation, and the fault may occur
+        // now. The node then exits and asks for a new token.
+        if joined.is_ok() || cluster.node(node).is_running() || Instant::now() >= end {
+            return joined;
         }
-        // So that it can be started again.
-        cluster.node_mut(node).ended(STEP_MAX)?;
+        // Wait for the exit, so that the node can be restarted.
+        cluster.node_mut(node).wait_for_exit(STEP_MAX)?;
     }
 }
 
-/// Empties a directory, which may have a file system of its own.
+/// Empties a directory without removing it, because it may be a mount point.
 fn clear(directory: &Path) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let entry = entry?;

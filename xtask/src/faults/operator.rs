@@ -1,5 +1,6 @@
-//! An operator who goes on working while nodes are hurt: nodes are drained and taken back, versions deployed, tried on some shards, promoted and
-//! rolled back, weighers set and run, plans carried out. Whatever the cluster refuses meanwhile is no failure, as long as it says so.
+//! A simulated operator that keeps working during faults. It drains and re-adds nodes, deploys versions and
+//! canaries, promotes and rolls back, sets and runs weighers, and executes plans. An explicit rejection by
+//! the cluster is not a failure.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,35 +10,34 @@ use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
 use shardloom_api::nodes::{Node, NodeState};
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::Http;
+use shardloom_harness::http::HttpClient;
 use shardloom_harness::random::Random;
 use shardloom_harness::until;
 
-/// How long a drained node is given to be rid of its shards.
+/// The time that a drained node gets to hand over its shards.
 const DRAINED_MAX: Duration = Duration::from_secs(20);
-/// How long a node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// How long a deploy may take: every live node compiles, and one that has just died counts as live for a second.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The deploy timeout. Every live node compiles, and a node that has just died counts as live for a second.
 const DEPLOY_MAX: Duration = Duration::from_secs(15);
-/// How long a change of a member is tried: whoever is drained must be taken back.
-const TOLD_MAX: Duration = Duration::from_secs(90);
-/// The random stream of the operator; the clients have those from 0.
-const OPERATOR: u64 = 1_001;
+/// The time for which a membership change is retried. A drained node must always be added back.
+const RETRY_MAX: Duration = Duration::from_secs(90);
+/// The operator's random stream. Clients use the streams from 0.
+const OPERATOR_STREAM: u64 = 1_001;
 
-/// Does one thing after another, through any node that answers.
+/// Runs admin operations sequentially, through any node that responds.
 pub(super) struct Operator {
-    http: Http,
+    http: HttpClient,
     nodes: Vec<String>,
     token: String,
     random: Random,
     may_drain: bool,
-    done: Done,
+    stats: OperatorStats,
 }
 
-/// What was carried out, and how often something was refused.
+/// Counts of the completed and rejected operations.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Done {
-    /// Nodes that were rid of all their shards, and taken back.
+pub(super) struct OperatorStats {
+    /// Nodes that were fully drained and then added back.
     pub(super) drains: usize,
     deploys: usize,
     canaries: usize,
@@ -45,45 +45,41 @@ pub(super) struct Done {
     rollbacks: usize,
     weighings: usize,
     plans: usize,
-    refused: usize,
+    rejected: usize,
 }
 
 impl Operator {
     pub(super) fn new(cluster: &Cluster, seed: u64) -> Self {
         let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-        let random = Random::new(seed, OPERATOR);
+        let random = Random::new(seed, OPERATOR_STREAM);
         Self {
-            http: Http::new(),
+            http: HttpClient::new(),
             nodes,
             token: cluster.token().to_owned(),
             random,
             may_drain: true,
-            done: Done::default(),
+            stats: OperatorStats::default(),
         }
     }
 
-    /// The same, who leaves the nodes alone.
+    /// Disables draining.
     pub(super) fn without_drains(self) -> Self {
         Self { may_drain: false, ..self }
     }
 
-    /// Drains one node after another, and takes it back: so shards move all the time.
-    ///
-    /// # Errors
-    /// If a node cannot be taken back in time.
-    pub(super) fn drain_on(mut self, end: &AtomicBool) -> Result<Done> {
+    /// Drains and re-adds one node after another, so that shards are always moving. Fails if a node cannot be
+    /// added back in time.
+    pub(super) fn drain_until(mut self, end: &AtomicBool) -> Result<OperatorStats> {
         while !end.load(Ordering::Relaxed) {
             self.drain(end)?;
         }
-        Ok(self.done)
+        Ok(self.stats)
     }
 
-    /// Does whatever an operator does to these workloads and to the nodes, at random.
-    ///
-    /// # Errors
-    /// If a node cannot be taken back in time.
-    pub(super) fn work_on(mut self, workloads: &[&str], end: &AtomicBool) -> Result<Done> {
-        for turn in 0_u64.. {
+    /// Runs random operations on these workloads and on the nodes. Fails if a node cannot be added back in
+    /// time.
+    pub(super) fn run_until(mut self, workloads: &[&str], end: &AtomicBool) -> Result<OperatorStats> {
+        for iteration in 0_u64.. {
             if end.load(Ordering::Relaxed) {
                 break;
             }
@@ -93,23 +89,24 @@ impl Operator {
                     self.drain(end)?;
                     Ok(())
                 }
-                1 => self.deploy(workload, turn, None),
-                2 => self.canary(workload, turn),
+                1 => self.deploy(workload, iteration, None),
+                2 => self.canary(workload, iteration),
                 3 => self.roll_back(workload),
                 4 => self.weigh(),
-                _ => self.carry_out_a_plan(),
+                _ => self.execute_plan(),
             };
-            self.done.refused += usize::from(outcome.is_err());
+            self.stats.rejected += usize::from(outcome.is_err());
         }
-        // By their loads, a few shards that are called much may weigh as much as all others, and nodes own none.
-        until("no weigher", TOLD_MAX, || {
-            self.ask("DELETE", "/v1/admin/weigher", None, ANSWER_MAX).map(drop)
+        // Remove the weigher. By load, a few hot shards can outweigh all others and leave some nodes without
+        // shards.
+        until("no weigher", RETRY_MAX, || {
+            self.request("DELETE", "/v1/admin/weigher", None, REPLY_TIMEOUT).map(drop)
         })?;
-        Ok(self.done)
+        Ok(self.stats)
     }
 
     fn drain(&mut self, end: &AtomicBool) -> Result<()> {
-        // Who is removed meanwhile has another id when it comes back.
+        // A node that is removed in the meantime rejoins with a different ID.
         let ids: Vec<String> = match self.states() {
             Ok(nodes) => {
                 nodes.into_iter().filter(|node| node.state == NodeState::Live).map(|node| node.id).collect()
@@ -120,88 +117,95 @@ impl Operator {
             return Ok(());
         }
         let id = self.random.pick(&ids).clone();
-        self.tell(&id, "drain")?;
-        let rid = until("a node rid of its shards", DRAINED_MAX, || {
+        self.change_member(&id, "drain")?;
+        let drained = until("a node rid of its shards", DRAINED_MAX, || {
             let nodes = self.states()?;
             let Some(node) = nodes.iter().find(|node| node.id == id) else { return Ok(false) };
             ensure!(node.shards_owned == 0 || end.load(Ordering::Relaxed), "{node:?}");
             Ok(node.shards_owned == 0)
         });
-        // It may take longer while a node is hurt; it is taken back all the same.
-        self.done.drains += usize::from(rid.unwrap_or(false));
-        self.tell(&id, "add")
+        // A drain may take longer during a fault. The node is added back regardless.
+        self.stats.drains += usize::from(drained.unwrap_or(false));
+        self.change_member(&id, "add")
     }
 
-    fn deploy(&mut self, workload: &str, turn: u64, canary: Option<&str>) -> Result<()> {
-        let shown = self.ask("GET", &format!("/v1/workloads/{workload}"), None, ANSWER_MAX)?;
+    fn deploy(&mut self, workload: &str, iteration: u64, canary: Option<&str>) -> Result<()> {
+        let current = self.request("GET", &format!("/v1/workloads/{workload}"), None, REPLY_TIMEOUT)?;
         let manifest = json!({
-            "component": shown["component"],
-            "config": { "turn": turn.to_string() },
+            "component": current["component"],
+            "config": { "turn": iteration.to_string() },
             "canary": canary,
-            "state_scope": shown["state_scope"],
-            "read_only": shown["read_only"],
+            "state_scope": current["state_scope"],
+            "read_only": current["read_only"],
         });
-        self.ask("PUT", &format!("/v1/workloads/{workload}"), Some(&manifest), DEPLOY_MAX)?;
-        self.done.deploys += 1;
+        self.request("PUT", &format!("/v1/workloads/{workload}"), Some(&manifest), DEPLOY_MAX)?;
+        self.stats.deploys += 1;
         Ok(())
     }
 
-    fn canary(&mut self, workload: &str, turn: u64) -> Result<()> {
-        self.deploy(workload, turn, Some("30%"))?;
-        self.done.canaries += 1;
+    fn canary(&mut self, workload: &str, iteration: u64) -> Result<()> {
+        self.deploy(workload, iteration, Some("30%"))?;
+        self.stats.canaries += 1;
         if self.random.percent(50) {
-            self.ask("POST", &format!("/v1/workloads/{workload}/promote"), None, ANSWER_MAX)?;
-            self.done.promotions += 1;
+            self.request("POST", &format!("/v1/workloads/{workload}/promote"), None, REPLY_TIMEOUT)?;
+            self.stats.promotions += 1;
             return Ok(());
         }
         self.roll_back(workload)
     }
 
     fn roll_back(&mut self, workload: &str) -> Result<()> {
-        self.ask("POST", &format!("/v1/workloads/{workload}/rollback"), None, ANSWER_MAX)?;
-        self.done.rollbacks += 1;
+        self.request("POST", &format!("/v1/workloads/{workload}/rollback"), None, REPLY_TIMEOUT)?;
+        self.stats.rollbacks += 1;
         Ok(())
     }
 
     fn weigh(&mut self) -> Result<()> {
         let built_in = *self.random.pick(&["by-load", "uniform"]);
-        self.ask("POST", "/v1/admin/weigher", Some(&json!({ "built_in": built_in })), ANSWER_MAX)?;
-        self.ask("POST", "/v1/admin/weigher/run", None, ANSWER_MAX)?;
-        self.done.weighings += 1;
+        self.request("POST", "/v1/admin/weigher", Some(&json!({ "built_in": built_in })), REPLY_TIMEOUT)?;
+        self.request("POST", "/v1/admin/weigher/run", None, REPLY_TIMEOUT)?;
+        self.stats.weighings += 1;
         Ok(())
     }
 
-    fn carry_out_a_plan(&mut self) -> Result<()> {
-        let plan = self.ask("GET", "/v1/admin/plan", None, ANSWER_MAX)?;
+    fn execute_plan(&mut self) -> Result<()> {
+        let plan = self.request("GET", "/v1/admin/plan", None, REPLY_TIMEOUT)?;
         let moves = plan["moves"].as_array().map_or(0, Vec::len);
-        self.ask("POST", "/v1/admin/rebalance", Some(&json!({ "plan": plan["plan"] })), ANSWER_MAX)?;
-        self.done.plans += usize::from(moves > 0);
+        self.request("POST", "/v1/admin/rebalance", Some(&json!({ "plan": plan["plan"] })), REPLY_TIMEOUT)?;
+        self.stats.plans += usize::from(moves > 0);
         Ok(())
     }
 
-    fn tell(&self, id: &str, what: &str) -> Result<()> {
-        until("a change of a member", TOLD_MAX, || {
-            match self.ask("POST", &format!("/v1/admin/nodes/{id}/{what}"), None, ANSWER_MAX) {
+    fn change_member(&self, id: &str, action: &str) -> Result<()> {
+        until("a change of a member", RETRY_MAX, || {
+            match self.request("POST", &format!("/v1/admin/nodes/{id}/{action}"), None, REPLY_TIMEOUT) {
                 Err(error) if error.to_string().contains("no node") => Ok(()),
-                said => said.map(drop),
+                result => result.map(drop),
             }
         })
     }
 
     fn states(&self) -> Result<Vec<Node>> {
-        Ok(serde_json::from_value(self.ask("GET", "/v1/nodes", None, ANSWER_MAX)?)?)
+        Ok(serde_json::from_value(self.request("GET", "/v1/nodes", None, REPLY_TIMEOUT)?)?)
     }
 
-    /// The first answer that a node gives.
-    fn ask(&self, method: &'static str, path: &str, body: Option<&Value>, within: Duration) -> Result<Value> {
+    /// Tries each node in order and returns the first successful reply.
+    fn request(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: Option<&Value>,
+        within: Duration,
+    ) -> Result<Value> {
         let mut last = anyhow!("there is no node");
         for node in &self.nodes {
-            let ask = self.http.ask(method, format!("{node}{path}")).token(&self.token).within(within);
-            let ask = match body {
-                Some(body) => ask.json(body),
-                None => ask,
+            let request =
+                self.http.request(method, format!("{node}{path}")).token(&self.token).timeout(within);
+            let request = match body {
+                Some(body) => request.json(body),
+                None => request,
             };
-            match ask.send().and_then(|reply| reply.good()) {
+            match request.send().and_then(|reply| reply.ensure_ok()) {
                 Ok(reply) => return reply.json(),
                 Err(error) => last = error,
             }
@@ -210,9 +214,9 @@ impl Operator {
     }
 }
 
-impl Done {
-    /// Adds what was done in another run.
-    pub(super) fn join(&mut self, other: Done) {
+impl OperatorStats {
+    /// Adds the counts of another run.
+    pub(super) fn merge(&mut self, other: OperatorStats) {
         self.drains += other.drains;
         self.deploys += other.deploys;
         self.canaries += other.canaries;
@@ -220,13 +224,22 @@ impl Done {
         self.rollbacks += other.rollbacks;
         self.weighings += other.weighings;
         self.plans += other.plans;
-        self.refused += other.refused;
+        self.rejected += other.rejected;
     }
 }
 
-impl fmt::Display for Done {
+impl fmt::Display for OperatorStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Done { drains, deploys, canaries, promotions, rollbacks, weighings, plans, refused } = self;
+        let OperatorStats {
+            drains,
+            deploys,
+            canaries,
+            promotions,
+            rollbacks,
+            weighings,
+            plans,
+            rejected: refused,
+        } = self;
         write!(
             f,
             "meanwhile {drains} drains, {deploys} deploys ({canaries} canaries), {promotions} promotions, {rollbacks} rollbacks, \

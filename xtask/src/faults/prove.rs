@@ -1,4 +1,4 @@
-//! The proof that the faults see what they look for: a build with one promise broken is caught.
+//! Shows that the fault tests are effective: a build with one broken guarantee must be detected.
 
 use std::path::PathBuf;
 
@@ -7,66 +7,71 @@ use clap::ValueEnum;
 use shardloom_harness::{artefacts, power};
 
 use super::Faults;
-use super::kinds::{self, Kind, whole};
-use super::run::{self, Run};
+use super::kinds::{self, FaultKind, wait_until_healthy};
+use super::run::{self, FaultRun};
 use crate::step;
 
-/// What a broken build says of itself at its start.
-const CONFESSION: &str = "BROKEN ON PURPOSE";
+/// The marker that a broken build logs at startup.
+const BROKEN_MARKER: &str = "BROKEN ON PURPOSE";
 
 /// A promise that a build can be made without; `SHARDLOOM_BREAK` in the compiler's environment names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Broken {
-    /// No check of lease and epoch before a call starts, nor before it is answered: a halted owner goes on under its old epoch.
+pub(super) enum BrokenGuarantee {
+    /// No check of lease and epoch before a call starts, nor before it is answered: a halted owner goes on
+    /// under its old epoch.
     EpochCheck,
     /// No fdatasync before a write is acknowledged: what a power cut takes is lost.
     Fdatasync,
 }
 
-impl Broken {
+impl BrokenGuarantee {
     fn name(self) -> &'static str {
         match self {
-            Broken::EpochCheck => "epoch-check",
-            Broken::Fdatasync => "fdatasync",
+            BrokenGuarantee::EpochCheck => "epoch-check",
+            BrokenGuarantee::Fdatasync => "fdatasync",
         }
     }
 
-    /// The kind of fault that shows it.
-    fn kind(self) -> Kind {
+    /// Returns the kind of fault that exposes the defect.
+    fn kind(self) -> FaultKind {
         match self {
-            Broken::EpochCheck => Kind::HaltOwner,
-            Broken::Fdatasync => Kind::PowerCut,
+            BrokenGuarantee::EpochCheck => FaultKind::HaltOwner,
+            BrokenGuarantee::Fdatasync => FaultKind::PowerCut,
         }
     }
 }
 
-/// Runs the kind that must show it until the histories do.
-pub(super) fn prove(faults: &Faults, broken: Broken, seed: u64) -> Result<()> {
+/// Repeats the fault that should expose the defect until the histories show a violation.
+pub(super) fn prove(faults: &Faults, broken: BrokenGuarantee, seed: u64) -> Result<()> {
     if std::env::var_os("SHARDLOOM_BIN").is_none() {
         artefacts::use_binary(build(broken)?);
     }
     let mut cluster = faults.cluster(broken.kind(), kinds::NODES)?;
-    let log = std::fs::read_to_string(cluster.node(0).log())?;
-    ensure!(log.contains(CONFESSION), "this is an ordinary build: its log does not say {CONFESSION:?}");
+    let log = std::fs::read_to_string(cluster.node(0).log_path())?;
+    ensure!(log.contains(BROKEN_MARKER), "this is an ordinary build: its log does not say {BROKEN_MARKER:?}");
     run::deploy(&cluster, false)?;
-    if broken == Broken::Fdatasync {
-        // Or the cluster itself were lost, with everything that it has agreed on, before an acknowledged write could be missed.
-        whole(&mut cluster)?;
-        power::settle(&cluster)?;
+    if broken == BrokenGuarantee::Fdatasync {
+        // Otherwise the power cut would destroy the cluster's own agreed state before an acknowledged write
+        // could be found missing.
+        wait_until_healthy(&mut cluster)?;
+        power::sync_all(&cluster)?;
     }
     for number in 1..=faults.runs {
-        let run = Run {
+        let run = FaultRun {
             kind: broken.kind(),
             number,
             clients: faults.clients,
             seed: seed + number as u64,
-            operated: false,
-            upgraded: false,
+            with_operator: false,
+            with_upgrade: false,
             links: None,
         };
-        let seen = run.make(&mut cluster).with_context(|| format!("run {number}, seed {}", run.seed))?;
-        eprintln!("run {number}, seed {}: {}", run.seed, seen.line());
-        if let Err(found) = seen.record.histories().and_then(|()| seen.tally.contradictions()) {
+        let results =
+            run.execute(&mut cluster).with_context(|| format!("run {number}, seed {}", run.seed))?;
+        eprintln!("run {number}, seed {}: {}", run.seed, results.format_line());
+        if let Err(found) =
+            results.record.verify_linearizable().and_then(|()| results.counters.verify_safety())
+        {
             println!("{} is caught in run {number}, seed {}: {found:#}", broken.name(), run.seed);
             return Ok(());
         }
@@ -74,8 +79,8 @@ pub(super) fn prove(faults: &Faults, broken: Broken, seed: u64) -> Result<()> {
     bail!("{} runs of a build without {} were not caught", faults.runs, broken.name())
 }
 
-/// Builds it into a directory of its own, so that it never gets into the way of an ordinary one.
-fn build(broken: Broken) -> Result<PathBuf> {
+/// Builds the broken binary in a separate target directory, so that it never replaces a normal build.
+fn build(broken: BrokenGuarantee) -> Result<PathBuf> {
     let profile = artefacts::profile_directory()?;
     let target = profile.parent().context("this program is in no target directory")?;
     let target = target.join(format!("broken-{}", broken.name()));

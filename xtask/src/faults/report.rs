@@ -1,78 +1,79 @@
-//! What is printed of a kind's runs.
+//! The report for one kind of fault.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use shardloom_harness::delay::Summary;
-use shardloom_harness::live::Followed;
+use shardloom_harness::delay::DelaySummary;
+use shardloom_harness::live::LiveStats;
 
-use super::kinds::Kind;
-use super::run::Seen;
-use super::staff::Done;
+use super::admin_load::AdminStats;
+use super::kinds::FaultKind;
+use super::run::RunResults;
 
-/// The figures of one kind over its runs.
-pub(super) struct Outcome {
-    kind: Kind,
-    /// Answered calls and operations, and those of them that wrote.
+/// The statistics of one kind of fault, over all its runs.
+pub(super) struct FaultReport {
+    kind: FaultKind,
+    /// The number of completed calls and operations, and how many of them were writes.
     pub(super) calls: u64,
     pub(super) writes: u64,
-    /// Operations that were judged by their histories, and those without an answer, through nodes that were hurt.
-    pub(super) judged: u64,
+    /// The number of operations whose histories were checked, and of operations through faulty nodes that got
+    /// no reply.
+    pub(super) checked: u64,
     pub(super) pending: u64,
-    /// Calls that failed through nodes that were not hurt.
+    /// The number of calls that failed through unaffected nodes.
     pub(super) failed: u64,
-    /// The longest time without any answer, and the longest that a call took, of each run.
+    /// The longest time without any reply, and the longest call latency, in each run.
     pub(super) gaps: Vec<Duration>,
     pub(super) slowest: Vec<Duration>,
-    /// What followers and sockets have seen, if there were any.
-    pub(super) followed: Option<Followed>,
-    /// What an operator has done meanwhile, if there was one.
-    pub(super) operated: Option<Done>,
+    /// The observations of subscribers and sockets, if there were any.
+    pub(super) feed_stats: Option<LiveStats>,
+    /// The concurrent admin activity, if there was any.
+    pub(super) admin_stats: Option<AdminStats>,
     /// The totals of the deadline probes, if there were any.
-    delay: Option<Summary>,
+    delay: Option<DelaySummary>,
 }
 
-impl Outcome {
-    /// Nothing yet.
-    pub(super) fn of(kind: Kind) -> Self {
+impl FaultReport {
+    pub(super) fn new(kind: FaultKind) -> Self {
         let (gaps, slowest) = (Vec::new(), Vec::new());
         Self {
             kind,
             calls: 0,
             writes: 0,
-            judged: 0,
+            checked: 0,
             pending: 0,
             failed: 0,
             gaps,
             slowest,
-            followed: None,
-            operated: None,
+            feed_stats: None,
+            admin_stats: None,
             delay: None,
         }
     }
 
     /// Adds a run.
-    pub(super) fn add(&mut self, seen: &Seen) {
-        self.calls += seen.tally.calls + seen.figures.operations;
-        self.writes += seen.tally.writes + seen.figures.writes;
-        self.judged += seen.figures.operations;
-        self.pending += seen.figures.pending;
-        self.failed += (seen.tally.failures.len() + seen.record.failures.len()) as u64;
-        self.gaps.push(seen.figures.gap);
-        self.slowest.push(seen.slowest());
-        if let Some(followed) = seen.followed {
-            self.followed.get_or_insert_default().join(followed);
+    pub(super) fn add(&mut self, results: &RunResults) {
+        self.calls += results.counters.calls + results.summary.operations;
+        self.writes += results.counters.writes + results.summary.writes;
+        self.checked += results.summary.operations;
+        self.pending += results.summary.pending;
+        self.failed += (results.counters.failures.len() + results.record.failures.len()) as u64;
+        self.gaps.push(results.summary.longest_gap);
+        self.slowest.push(results.slowest());
+        if let Some(feed_stats) = results.feed_stats {
+            self.feed_stats.get_or_insert_default().merge(feed_stats);
         }
-        if let Some(evidence) = &seen.delay {
+        if let Some(evidence) = &results.delay {
             self.delay.get_or_insert_default().add(evidence.summary());
         }
-        if let Some(done) = seen.operated {
-            self.operated.get_or_insert_default().join(done);
+        if let Some(stats) = results.admin_stats {
+            self.admin_stats.get_or_insert_default().merge(stats);
         }
     }
 
-    pub(super) fn line(&self) -> String {
-        let ((gap, gap_worst), (slowest, slowest_worst)) = (middle(&self.gaps), middle(&self.slowest));
+    pub(super) fn format_line(&self) -> String {
+        let ((gap, gap_worst), (slowest, slowest_worst)) =
+            (median_and_max(&self.gaps), median_and_max(&self.slowest));
         format!(
             "{:<11} {:>2} runs  {:>9} calls, {:>8} of them writes, {:>8} judged by histories, {:>4} pending, {:>4} failed  \
              gap p50 {gap:.3?} worst {gap_worst:.3?}  slowest call p50 {slowest:.3?} worst {slowest_worst:.3?}{}{}{}",
@@ -80,29 +81,30 @@ impl Outcome {
             self.slowest.len(),
             self.calls,
             self.writes,
-            self.judged,
+            self.checked,
             self.pending,
             self.failed,
-            self.followed.map(|followed| format!("\n            {followed}")).unwrap_or_default(),
+            self.feed_stats.map(|feed_stats| format!("\n            {feed_stats}")).unwrap_or_default(),
             self.delay.map(|delay| format!("\n            {delay}")).unwrap_or_default(),
-            self.operated.map(|done| format!("\n            {done}")).unwrap_or_default(),
+            self.admin_stats.map(|stats| format!("\n            {stats}")).unwrap_or_default(),
         )
     }
 
-    pub(super) fn value(&self) -> Value {
-        let ((gap, gap_worst), (slowest, slowest_worst)) = (middle(&self.gaps), middle(&self.slowest));
+    pub(super) fn to_json(&self) -> Value {
+        let ((gap, gap_worst), (slowest, slowest_worst)) =
+            (median_and_max(&self.gaps), median_and_max(&self.slowest));
         json!({ "kind": format!("{:?}", self.kind), "runs": self.slowest.len(), "calls": self.calls, "writes": self.writes,
-                "judged": self.judged, "pending": self.pending, "failed": self.failed,
+                "judged": self.checked, "pending": self.pending, "failed": self.failed,
                 "gap_p50_ms": gap.as_millis() as u64, "gap_worst_ms": gap_worst.as_millis() as u64,
                 "slowest_p50_ms": slowest.as_millis() as u64, "slowest_worst_ms": slowest_worst.as_millis() as u64,
-                "followed": self.followed.map(|followed| followed.value()),
+                "followed": self.feed_stats.map(|feed_stats| feed_stats.to_json()),
                 "delay": self.delay,
-                "operated": self.operated.map(|done| done.to_string()) })
+                "operated": self.admin_stats.map(|stats| stats.to_string()) })
     }
 }
 
-/// The median and the largest.
-fn middle(times: &[Duration]) -> (Duration, Duration) {
+/// Returns the median and the maximum.
+fn median_and_max(times: &[Duration]) -> (Duration, Duration) {
     let mut sorted = times.to_vec();
     sorted.sort_unstable();
     let at = |index: usize| sorted.get(index).copied().unwrap_or_default();

@@ -1,5 +1,8 @@
-//! One fault under load: counters that each client has for itself, whose every answer is known at once, and objects that all clients share, whose
-//! histories are judged in the end; and messages and timers, each of which must count once; and rooms with followers and sockets.
+//! One fault under load. The load consists of:
+//! - per-client counters, whose replies are checked immediately;
+//! - shared objects, whose histories are checked at the end;
+//! - messages and timers, each of which must take effect exactly once;
+//! - rooms with subscribers and sockets.
 
 use std::sync::atomic::AtomicU64;
 use std::thread;
@@ -9,232 +12,246 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::delay::{self, Evidence, Links};
-use shardloom_harness::live::{Followed, LiveLoad};
-use shardloom_harness::load::{Load, Tally};
-use shardloom_harness::shared::record::Figures;
-use shardloom_harness::shared::{Record, SharedLoad};
-use shardloom_harness::stored::{Carried, StoredLoad};
+use shardloom_harness::durable_calls::{DurableCallLoad, DurableCallStats};
+use shardloom_harness::live::{LiveLoad, LiveStats};
+use shardloom_harness::load::{CounterLoad, LoadReport};
+use shardloom_harness::shared::record::SharedStats;
+use shardloom_harness::shared::{SharedLoad, SharedReport};
 
-use super::kinds::{Kind, whole};
+use super::admin_load::{AdminLoad, AdminStats};
+use super::kinds::{FaultKind, wait_until_healthy};
 use super::members;
-use super::staff::{Done, Staff};
 
-/// The guest of the counters that each client has for itself, and the name it is deployed under: it is one of the shared load's, too.
+/// The guest and workload name of the per-client counters. The shared load also uses it.
 const WORKLOAD: &str = "counter";
-/// Clients that have messages sent and timers set: few, since their calls are not what is measured.
+/// The number of clients that send messages and set timers. It is small, because their calls are not
+/// measured.
 const STORED_CLIENTS: usize = 4;
-/// How long the load runs before the fault, and after its last step.
+/// The time that the load runs before the fault, and after its last step.
 const BEFORE: Duration = Duration::from_secs(2);
 const AFTER: Duration = Duration::from_secs(6);
-/// How long a node may take to be back on another build.
-const BACK_MAX: Duration = Duration::from_secs(90);
+/// The time that a node may take to restart on another build.
+const RESTART_MAX: Duration = Duration::from_secs(90);
 
-/// One run.
-pub(super) struct Run<'a> {
-    pub(super) kind: Kind,
-    /// Counts from 1.
+/// The parameters of one run.
+pub(super) struct FaultRun<'a> {
+    pub(super) kind: FaultKind,
+    /// The 1-based run number.
     pub(super) number: usize,
-    /// Of each load.
+    /// The number of clients in each load.
     pub(super) clients: usize,
     pub(super) seed: u64,
-    /// Whether an operator goes on working meanwhile.
-    pub(super) operated: bool,
-    /// Whether the nodes begin on a build of older formats, and are replaced by this one meanwhile.
-    pub(super) upgraded: bool,
-    /// The links to delay. Only for [`Kind::Delay`].
+    /// Whether admin operations run concurrently.
+    pub(super) with_operator: bool,
+    /// Whether the nodes start on a build with older formats and are upgraded to this one during the run.
+    pub(super) with_upgrade: bool,
+    /// The links to delay. Only for [`FaultKind::Delay`].
     pub(super) links: Option<&'a Links>,
 }
 
-/// What the clients have seen.
-pub(super) struct Seen {
-    pub(super) tally: Tally,
-    pub(super) record: Record,
-    pub(super) figures: Figures,
-    pub(super) carried: Carried,
-    /// Nothing where the nodes begin on an older build.
-    pub(super) followed: Option<Followed>,
-    /// What was done to the nodes, where the kind does not say.
-    pub(super) done: String,
-    /// What others have done meanwhile.
-    pub(super) operated: Option<Done>,
-    /// The results of the deadline probes. Only for [`Kind::Delay`].
+/// The clients' observations in one run.
+pub(super) struct RunResults {
+    pub(super) counters: LoadReport,
+    pub(super) record: SharedReport,
+    pub(super) summary: SharedStats,
+    pub(super) stored: DurableCallStats,
+    /// `None` if the nodes start on an older build.
+    pub(super) feed_stats: Option<LiveStats>,
+    /// Details of the fault that its kind does not imply.
+    pub(super) details: String,
+    /// The concurrent admin activity.
+    pub(super) admin_stats: Option<AdminStats>,
+    /// The results of the deadline probes. Only for [`FaultKind::Delay`].
     pub(super) delay: Option<Evidence>,
 }
 
-/// Deploys what the loads call. A cluster that begins on an older build may know no objects.
+/// Deploys the workloads of the loads. An older build may not support objects.
 pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
     if is_older {
         return SharedLoad::WORKLOADS.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]));
     }
-    // Refused until the leader has raised the level of formats, some seconds after the start.
-    cluster.wait("the workloads deployed", BACK_MAX, SharedLoad::deploy)?;
-    cluster.wait("those with messages and timers", BACK_MAX, StoredLoad::deploy)?;
-    cluster.wait("the one with feeds", BACK_MAX, LiveLoad::deploy)
+    // Deploys are rejected until the leader raises the format level, a few seconds after startup.
+    cluster.wait("the workloads deployed", RESTART_MAX, SharedLoad::deploy)?;
+    cluster.wait("those with messages and timers", RESTART_MAX, DurableCallLoad::deploy)?;
+    cluster.wait("the one with feeds", RESTART_MAX, LiveLoad::deploy)
 }
 
 /// Deploys the deadline probes and routes all peer traffic through relays.
 pub(super) fn prepare_delay(cluster: &mut Cluster) -> Result<Links> {
     // Start limits (rule 44) depend on the format level.
-    risen(cluster)?;
-    cluster.wait("the deadline probes to deploy", BACK_MAX, delay::deploy)?;
+    wait_for_format_level(cluster)?;
+    cluster.wait("the deadline probes to deploy", RESTART_MAX, delay::deploy)?;
     Links::install(cluster)
 }
 
-/// Has nobody quarantined for what is done to it again and again, and no shard rest where a weigher has put it.
-pub(super) fn spare(cluster: &Cluster) -> Result<()> {
-    // Refused until the leader has raised the level of formats, some seconds after the start.
-    cluster.wait("no quarantine", BACK_MAX, |cluster| {
+/// Disables quarantine, which repeated faults would trigger, and the cooldown after a weigher moves a shard.
+pub(super) fn disable_flap_protection(cluster: &Cluster) -> Result<()> {
+    // The change is rejected until the leader raises the format level, a few seconds after startup.
+    cluster.wait("no quarantine", RESTART_MAX, |cluster| {
         cluster.cli(&["settings", "set", "flap_limit=0", "cool_down=0s"]).map(drop)
     })
 }
 
-impl Run<'_> {
-    /// Makes the loads, hurts the nodes, and waits until all is whole.
-    pub(super) fn make(&self, cluster: &mut Cluster) -> Result<Seen> {
-        whole(cluster)?;
+impl FaultRun<'_> {
+    /// Starts the loads, injects the fault, and waits until the cluster has recovered.
+    pub(super) fn execute(&self, cluster: &mut Cluster) -> Result<RunResults> {
+        wait_until_healthy(cluster)?;
         let victims = self.kind.victims(cluster, self.seed as usize)?;
         if let (Some(fault), Some(victim)) = (self.kind.fault(), victims.first()) {
             fault.prepare(cluster, *victim)?;
-            whole(cluster)?;
+            wait_until_healthy(cluster)?;
         }
-        let urls = |hurt: bool| -> Vec<String> {
-            let nodes = (0..cluster.size()).filter(|index| victims.contains(index) == hurt);
+        let urls = |faulty: bool| -> Vec<String> {
+            let nodes = (0..cluster.size()).filter(|index| victims.contains(index) == faulty);
             nodes.map(|index| cluster.url(index, "")).collect()
         };
-        // An upgrade ends every node once.
-        let (steady, hurt) = if self.upgraded {
+        // An upgrade stops every node once.
+        let (steady, faulty) = if self.with_upgrade {
             (Vec::new(), [urls(false), urls(true)].concat())
         } else {
             (urls(false), urls(true))
         };
         let name = format!("{:?}-{}-{}", self.kind, self.seed, self.number);
-        let nodes = if steady.is_empty() { hurt.clone() } else { steady.clone() };
-        let own = Load::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
+        let nodes = if steady.is_empty() { faulty.clone() } else { steady.clone() };
+        let own = CounterLoad::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
         let clients = self.clients;
         let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-        // An older build may know neither messages nor timers nor feeds.
-        let stored = StoredLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
-        let stored = Some(stored).filter(|_| !self.upgraded);
-        let live = (!self.upgraded).then(|| LiveLoad::new(cluster, &name, self.seed)).transpose()?;
-        let shared = SharedLoad { steady, hurt, clients, seed: self.seed, name, made: AtomicU64::new(0) };
-        let (mut done, mut delay) = (String::new(), None);
-        let staff = self.operated.then(|| Staff::new(cluster, self.kind, self.seed)).transpose()?;
+        // An older build may not support messages, timers or feeds.
+        let stored = DurableCallLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
+        let stored = Some(stored).filter(|_| !self.with_upgrade);
+        let live = (!self.with_upgrade).then(|| LiveLoad::new(cluster, &name, self.seed)).transpose()?;
+        let shared = SharedLoad {
+            healthy: steady,
+            faulty,
+            clients,
+            seed: self.seed,
+            name,
+            completed: AtomicU64::new(0),
+        };
+        let (mut details, mut delay) = (String::new(), None);
+        let admin_load =
+            self.with_operator.then(|| AdminLoad::new(cluster, self.kind, self.seed)).transpose()?;
         let load = || {
-            own.during(|| {
-                shared.during(|| {
+            own.run_during(|| {
+                shared.run_during(|| {
                     let mut act = || {
                         thread::sleep(BEFORE);
-                        if self.upgraded {
+                        if self.with_upgrade {
                             upgrade(
                                 cluster,
                                 (0..cluster.size()).filter(|node| !victims.contains(node)).take(1),
                             )?;
-                            // Whoever is started again by the fault itself comes back on this build.
+                            // A node that the fault itself restarts comes back on this build.
                             victims.iter().for_each(|victim| cluster.node_mut(*victim).binary = None);
                         }
                         if let Some(links) = self.links {
                             delay = Some(delay::inject(cluster, links, &victims, &shared.name, self.seed)?);
                         } else {
-                            done = self.kind.inflict(cluster, &victims, self.seed)?;
+                            details = self.kind.inject(cluster, &victims, self.seed)?;
                         }
-                        live.iter().for_each(LiveLoad::note_healing);
+                        live.iter().for_each(LiveLoad::mark_healed);
                         thread::sleep(AFTER);
-                        if let Some(victim) = victims.first().filter(|_| self.operated) {
-                            done += &members::change(cluster, *victim, self.seed)?;
+                        if let Some(victim) = victims.first().filter(|_| self.with_operator) {
+                            details += &members::change(cluster, *victim, self.seed)?;
                         }
-                        if self.upgraded {
+                        if self.with_upgrade {
                             upgrade(cluster, 0..cluster.size())?;
                         }
                         Ok(())
                     };
-                    let operated = match staff {
-                        Some(staff) => Some(staff.beside(act)?),
+                    let admin_stats = match admin_load {
+                        Some(admin_load) => Some(admin_load.during(act)?),
                         None => act().map(|()| None)?,
                     };
-                    whole(cluster)?;
-                    if self.upgraded {
-                        risen(cluster)?;
+                    wait_until_healthy(cluster)?;
+                    if self.with_upgrade {
+                        wait_for_format_level(cluster)?;
                     }
-                    Ok(operated)
+                    Ok(admin_stats)
                 })
             })
         };
         let load = || match stored {
-            Some(stored) => stored.during(load),
-            None => load().map(|seen| (seen, Carried::default())),
+            Some(stored) => stored.run_during(load),
+            None => load().map(|results| (results, DurableCallStats::default())),
         };
-        let seen = beside(live.as_ref(), load);
-        let ((((operated, record), tally), carried), followed) = seen.with_context(|| done.clone())?;
-        let figures = record.figures();
-        ensure!(tally.writes > 0 && figures.writes > 0, "the load wrote nothing");
-        Ok(Seen { tally, record, figures, carried, followed, done, operated, delay })
+        let results = with_feed_load(live.as_ref(), load);
+        let ((((admin_stats, record), counters), carried), feed_stats) =
+            results.with_context(|| details.clone())?;
+        let summary = record.stats();
+        ensure!(counters.writes > 0 && summary.writes > 0, "the load wrote nothing");
+        Ok(RunResults { counters, record, summary, stored: carried, feed_stats, details, admin_stats, delay })
     }
 }
 
-/// Has rooms followed while `act` runs, if there are any.
-fn beside<T>(live: Option<&LiveLoad>, act: impl FnOnce() -> Result<T>) -> Result<(T, Option<Followed>)> {
+/// Runs the feed load, if there is one, while `act` runs.
+fn with_feed_load<T>(
+    live: Option<&LiveLoad>,
+    act: impl FnOnce() -> Result<T>,
+) -> Result<(T, Option<LiveStats>)> {
     match live {
-        Some(live) => live.during(act).map(|(acted, followed)| (acted, Some(followed))),
+        Some(live) => live.run_during(act).map(|(result, feed_stats)| (result, Some(feed_stats))),
         None => Ok((act()?, None)),
     }
 }
 
-/// Replaces the binary of these nodes, one after the other.
+/// Restarts these nodes on the current build, one at a time.
 fn upgrade(cluster: &mut Cluster, nodes: impl Iterator<Item = usize>) -> Result<()> {
     for node in nodes {
         cluster.node_mut(node).binary = None;
         cluster.terminate(node)?;
         cluster.restart(node)?;
-        cluster.wait_for_members(cluster.size(), BACK_MAX)?;
+        cluster.wait_for_members(cluster.size(), RESTART_MAX)?;
     }
     Ok(())
 }
 
 /// Waits until the cluster writes the formats of this build.
-fn risen(cluster: &Cluster) -> Result<()> {
-    cluster.wait("the level of this build", BACK_MAX, |cluster| {
-        let status: Value = cluster.admin(cluster.any()?, "GET", "/v1/status").send()?.good()?.json()?;
+fn wait_for_format_level(cluster: &Cluster) -> Result<()> {
+    cluster.wait("the level of this build", RESTART_MAX, |cluster| {
+        let status: Value =
+            cluster.admin(cluster.first_running()?, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
         let formats = &status["formats"];
         ensure!(formats["level"] == formats["readable"], "{formats}");
         Ok(())
     })
 }
 
-impl Seen {
-    /// Whether every answer was right; and where calls may not fail, whether all were answered.
-    pub(super) fn verdict(&self, may_fail: bool) -> Result<()> {
+impl RunResults {
+    /// Checks that every reply was correct and, unless `may_fail` is set, that every call succeeded.
+    pub(super) fn check(&self, may_fail: bool) -> Result<()> {
         if let Some(evidence) = &self.delay {
-            evidence.verdict()?;
-            self.record.strict_histories()?;
+            evidence.verify()?;
+            self.record.verify_strictly_linearizable()?;
         }
         if may_fail {
-            self.tally.contradictions()?;
-            return self.record.contradictions();
+            self.counters.verify_safety()?;
+            return self.record.verify_safety();
         }
-        self.tally.verdict()?;
-        self.record.verdict()
+        self.counters.verify()?;
+        self.record.verify()
     }
 
-    /// The longest that a call took through nodes that were not hurt.
+    /// Returns the longest latency of a call through an unaffected node.
     pub(super) fn slowest(&self) -> Duration {
-        self.tally.slowest.max(self.record.slowest)
+        self.counters.slowest.max(self.record.slowest)
     }
 
-    pub(super) fn line(&self) -> String {
-        let Figures { operations, writes, pending, keys, gap } = self.figures;
-        let Carried { payments, lines, runs } = self.carried;
-        let operated = self.operated.map(|done| done.to_string()).unwrap_or_default();
-        let followed = self.followed.map(|followed| format!("{followed}; ")).unwrap_or_default();
+    pub(super) fn format_line(&self) -> String {
+        let SharedStats { operations, writes, pending, keys, longest_gap: gap } = self.summary;
+        let DurableCallStats { payments, lines, runs } = self.stored;
+        let admin_stats = self.admin_stats.map(|stats| stats.to_string()).unwrap_or_default();
+        let feed_stats = self.feed_stats.map(|feed_stats| format!("{feed_stats}; ")).unwrap_or_default();
         let delay = self.delay.as_ref().map(|evidence| evidence.summary().to_string()).unwrap_or_default();
         format!(
             "own {} calls, {} of them writes; shared {operations} operations, {writes} of them writes, on {keys} keys, {pending} pending, {} replayed; \
-             {} messages and {runs} runs of timers, each once; {followed}gap {gap:.3?}, slowest {:.3?}; {delay}{} {operated}",
-            self.tally.calls,
-            self.tally.writes,
+             {} messages and {runs} runs of timers, each once; {feed_stats}gap {gap:.3?}, slowest {:.3?}; {delay}{} {admin_stats}",
+            self.counters.calls,
+            self.counters.writes,
             self.record.replayed,
             payments + lines,
             self.slowest(),
-            self.done
+            self.details
         )
     }
 }

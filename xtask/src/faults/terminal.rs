@@ -1,5 +1,6 @@
-//! Somebody at a terminal, who runs one command after another while nodes are hurt, and interrupts some. They deploy a workload of their own,
-//! take it away, with its state and without, and call it meanwhile: each acknowledged call must count once.
+//! A simulated CLI user that runs commands during faults and interrupts some of them. The user deploys a
+//! private workload, undeploys it with or without its state, and calls it throughout. Each acknowledged call
+//! must count exactly once.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -12,105 +13,112 @@ use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::random::Random;
-use shardloom_harness::sums::{GUEST, Sums, Tally};
+use shardloom_harness::sums::{GUEST, SumLoad, SumReport};
 use shardloom_harness::{artefacts, until};
 
-/// The random stream of the first terminal; the others follow.
+/// The random stream of the first terminal. The other terminals use the following ones.
 const FIRST_STREAM: u64 = 2_001;
-/// Clients of each workload, and the pause between two calls: the nodes have other loads, too.
+/// The number of clients per workload, and the pause between calls. The nodes have other loads too.
 const CLIENTS: usize = 2;
 const CALL_PAUSE: Duration = Duration::from_millis(100);
-/// Each caller hangs up on one of so many calls.
-const HANGS_UP_EACH: usize = 7;
-/// Commands between two looks at the sums.
+/// Each caller disconnects during one in this many calls.
+const DISCONNECT_EVERY: usize = 7;
+/// The number of commands between checks of the sums.
 const COMMANDS: usize = 3;
-/// How many of a hundred commands are interrupted, and after how long at most.
+/// The percentage of commands that are interrupted, and the maximum delay before the interruption.
 const INTERRUPTED_PERCENT: usize = 25;
 const INTERRUPTED_MS_MAX: usize = 400;
-/// How long a command may take while a node is hurt, and how long one is said again that must succeed.
+/// The timeout for a command during a fault, and the time for which a required command is retried.
 const COMMAND_MAX: Duration = Duration::from_secs(60);
-const INSIST_MAX: Duration = Duration::from_secs(120);
-/// Between two looks at a command.
+const RETRY_MAX: Duration = Duration::from_secs(120);
+/// The interval at which a running command is polled.
 const POLL: Duration = Duration::from_millis(5);
-/// How many copies there are of each shard, as one of the terminals changes it; the first is what a cluster begins with.
+/// The replica counts between which one terminal switches. A cluster starts with the first.
 const REPLICAS: [&str; 2] = ["replicas=3", "replicas=4"];
 /// The exit code of a panic.
 const PANICKED: i32 = 101;
 
-/// Runs commands, and keeps the books of a workload.
+/// Runs commands and tracks the expected state of a workload.
 pub(super) struct Terminal {
     number: u64,
-    line: CommandLine,
+    cli: CommandLine,
     guest: PathBuf,
-    sums: Sums,
-    told: Tally,
+    sums: SumLoad,
+    expected: SumReport,
     random: Random,
-    said: Said,
+    stats: TerminalStats,
 }
 
-/// What was said at a terminal.
+/// The counts of a terminal's commands.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Said {
+pub(super) struct TerminalStats {
     commands: usize,
-    refused: usize,
+    rejected: usize,
     interrupted: usize,
     deletions: usize,
     backups: usize,
-    /// Calls that were acknowledged, and counted.
+    /// The number of calls that were acknowledged and counted.
     calls: u64,
 }
 
-/// How a command ended.
-enum Ended {
-    Well(String),
-    Refused(String),
+/// The result of a command.
+enum CommandOutcome {
+    Succeeded(String),
+    Rejected(String),
     Interrupted,
 }
 
 impl Terminal {
     pub(super) fn new(cluster: &Cluster, number: u64, seed: u64) -> Result<Self> {
         let line = cluster.command_line();
-        let sums = Sums {
+        let sums = SumLoad {
             workload: format!("sums-{number}"),
             urls: line.servers.clone(),
             clients: CLIENTS,
             pause: CALL_PAUSE,
-            hangs_up_each: HANGS_UP_EACH,
+            disconnect_every: DISCONNECT_EVERY,
         };
         let random = Random::new(seed, FIRST_STREAM + number);
         let guest = artefacts::guest(GUEST)?;
-        Ok(Self { number, line, guest, sums, told: Tally::default(), random, said: Said::default() })
+        Ok(Self {
+            number,
+            cli: line,
+            guest,
+            sums,
+            expected: SumReport::default(),
+            random,
+            stats: TerminalStats::default(),
+        })
     }
 
-    /// Goes on until the end, and takes its workload away with its state.
-    ///
-    /// # Errors
-    /// If an acknowledged call does not count once, or a command fails as none may.
-    pub(super) fn work_on(mut self, end: &AtomicBool) -> Result<Said> {
+    /// Runs until `end` is set, then deletes the workload and its state. Fails if an acknowledged call does
+    /// not count exactly once, or a command fails in a way that is not allowed.
+    pub(super) fn run_until(mut self, end: &AtomicBool) -> Result<TerminalStats> {
         self.deploy()?;
         while !end.load(Ordering::Relaxed) {
             let sums = self.sums.clone();
-            let ((), told) = sums.during(|| (0..COMMANDS).try_for_each(|_| self.say_something()))?;
-            self.told.join(&told);
-            self.said.calls += told.done();
-            // It may have been taken away.
+            let ((), observed) =
+                sums.run_during(|| (0..COMMANDS).try_for_each(|_| self.run_random_command()))?;
+            self.expected.merge(&observed);
+            self.stats.calls += observed.acknowledged();
+            // A command may have undeployed the workload.
             self.deploy()?;
-            self.sums.check(&self.told)?;
+            self.sums.check(&self.expected)?;
             if self.random.percent(30) {
                 self.delete()?;
                 self.deploy()?;
-                self.sums.check(&self.told)?;
+                self.sums.check(&self.expected)?;
             }
         }
         self.delete()?;
-        self.insist(|terminal| terminal.run(&["settings", "set", REPLICAS[0]], false))?;
-        Ok(self.said)
+        self.retry(|terminal| terminal.run(&["settings", "set", REPLICAS[0]], false))?;
+        Ok(self.stats)
     }
 
-    fn say_something(&mut self) -> Result<()> {
-        let (name, turn) = (self.sums.workload.clone(), self.said.commands);
-        let deploy = self.deploy_words(&format!("turn={turn}"));
-        let words: Vec<&str> = match self.random.below(12) {
+    fn run_random_command(&mut self) -> Result<()> {
+        let (name, turn) = (self.sums.workload.clone(), self.stats.commands);
+        let deploy = self.deploy_args(&format!("turn={turn}"));
+        let args: Vec<&str> = match self.random.below(12) {
             0 | 1 => vec!["undeploy", &name],
             2 | 3 => deploy.iter().map(String::as_str).collect(),
             4 => deploy.iter().map(String::as_str).chain(["--canary", "30%"]).collect(),
@@ -123,86 +131,86 @@ impl Terminal {
             10 => vec!["rebalance", "now"],
             _ => vec!["audit", "--json"],
         };
-        self.run(&words, true).map(drop)
+        self.run(&args, true).map(drop)
     }
 
-    fn deploy_words(&self, config: &str) -> Vec<String> {
+    fn deploy_args(&self, config: &str) -> Vec<String> {
         let guest = self.guest.display().to_string();
         ["deploy", &guest, "--name", &self.sums.workload, "--config", config].map(str::to_owned).into()
     }
 
-    /// Deploys the workload, whatever has become of it.
+    /// Deploys the workload, whatever its current state.
     fn deploy(&mut self) -> Result<()> {
-        let words = self.deploy_words("turn=last");
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let args = self.deploy_args("turn=last");
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let name = self.sums.workload.clone();
-        self.insist(|terminal| {
-            let deployed = terminal.run(&words, false)?;
-            if matches!(&deployed, Ended::Refused(why) if why.contains("canary")) {
+        self.retry(|terminal| {
+            let deployed = terminal.run(&args, false)?;
+            if matches!(&deployed, CommandOutcome::Rejected(reason) if reason.contains("canary")) {
                 terminal.run(&["rollback", &name], false)?;
             }
             Ok(deployed)
         })
     }
 
-    /// Deletes the state of the workload; if that is interrupted, again.
+    /// Deletes the workload's state, and retries if the command is interrupted.
     fn delete(&mut self) -> Result<()> {
         let name = self.sums.workload.clone();
-        let words = ["undeploy", name.as_str(), "--delete-state"];
-        self.run(&words, true)?;
-        self.insist(|terminal| terminal.run(&words, false))?;
-        self.told.deleted();
-        self.said.deletions += 1;
+        let args = ["undeploy", name.as_str(), "--delete-state"];
+        self.run(&args, true)?;
+        self.retry(|terminal| terminal.run(&args, false))?;
+        self.expected.mark_deleted();
+        self.stats.deletions += 1;
         Ok(())
     }
 
-    /// Saves a backup, and sees it refused by the cluster that goes on.
+    /// Takes a backup, and checks that the running cluster rejects a restore.
     fn back_up(&mut self) -> Result<()> {
-        let place = self.line.directory.join(format!("backup-{}-{}", self.number, self.said.commands));
-        let path = place.display().to_string();
-        if matches!(self.run(&["backup", &path], true)?, Ended::Well(_)) {
-            ensure!(place.join("manifest.json").exists(), "{path} is no backup");
-            self.said.backups += 1;
-            if let Ended::Well(said) = self.run(&["restore", &path], false)? {
-                bail!("a backup was restored into a cluster that goes on: {said}");
+        let directory = self.cli.directory.join(format!("backup-{}-{}", self.number, self.stats.commands));
+        let path = directory.display().to_string();
+        if matches!(self.run(&["backup", &path], true)?, CommandOutcome::Succeeded(_)) {
+            ensure!(directory.join("manifest.json").exists(), "{path} is no backup");
+            self.stats.backups += 1;
+            if let CommandOutcome::Succeeded(stdout) = self.run(&["restore", &path], false)? {
+                bail!("a backup was restored into a cluster that goes on: {stdout}");
             }
         }
-        remove(&place)
+        remove(&directory)
     }
 
-    /// Says something again until it is done.
-    fn insist(&mut self, mut say: impl FnMut(&mut Self) -> Result<Ended>) -> Result<()> {
-        until("a command that must succeed", INSIST_MAX, || match say(self)? {
-            Ended::Well(_) => Ok(()),
-            Ended::Refused(why) => bail!("{why}"),
-            Ended::Interrupted => bail!("it took too long"),
+    /// Retries a command until it succeeds.
+    fn retry(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<CommandOutcome>) -> Result<()> {
+        until("a command that must succeed", RETRY_MAX, || match attempt(self)? {
+            CommandOutcome::Succeeded(_) => Ok(()),
+            CommandOutcome::Rejected(reason) => bail!("{reason}"),
+            CommandOutcome::Interrupted => bail!("it took too long"),
         })
     }
 
-    /// Runs a command to its end, unless it is interrupted by chance.
-    fn run(&mut self, words: &[&str], may_interrupt: bool) -> Result<Ended> {
+    /// Runs a command to completion, unless it is randomly interrupted.
+    fn run(&mut self, args: &[&str], may_interrupt: bool) -> Result<CommandOutcome> {
         let interrupt = may_interrupt && self.random.percent(INTERRUPTED_PERCENT);
-        let patience = match interrupt {
+        let timeout = match interrupt {
             true => Duration::from_millis(self.random.below(INTERRUPTED_MS_MAX) as u64),
             false => COMMAND_MAX,
         };
-        self.said.commands += 1;
-        let ended = run_for(self.line.command(words)?, patience).with_context(|| format!("{words:?}"))?;
-        match &ended {
-            Ended::Well(_) => {}
-            Ended::Refused(_) => self.said.refused += 1,
-            Ended::Interrupted => self.said.interrupted += 1,
+        self.stats.commands += 1;
+        let outcome = run_for(self.cli.command(args)?, timeout).with_context(|| format!("{args:?}"))?;
+        match &outcome {
+            CommandOutcome::Succeeded(_) => {}
+            CommandOutcome::Rejected(_) => self.stats.rejected += 1,
+            CommandOutcome::Interrupted => self.stats.interrupted += 1,
         }
-        Ok(ended)
+        Ok(outcome)
     }
 }
 
-/// Runs a command for so long at most, and then ends it at once.
-fn run_for(mut command: Command, patience: Duration) -> Result<Ended> {
-    // Files, since nobody reads a pipe while the command runs.
+/// Runs a command, and kills it after `timeout`.
+fn run_for(mut command: Command, timeout: Duration) -> Result<CommandOutcome> {
+    // Use files, because nothing would drain a pipe while the command runs.
     let (out, err) = (tempfile::NamedTempFile::new()?, tempfile::NamedTempFile::new()?);
     command.stdin(Stdio::null()).stdout(out.reopen()?).stderr(err.reopen()?);
-    let (mut child, end) = (command.spawn()?, Instant::now() + patience);
+    let (mut child, end) = (command.spawn()?, Instant::now() + timeout);
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
@@ -210,32 +218,32 @@ fn run_for(mut command: Command, patience: Duration) -> Result<Ended> {
         if Instant::now() >= end {
             child.kill()?;
             child.wait()?;
-            return Ok(Ended::Interrupted);
+            return Ok(CommandOutcome::Interrupted);
         }
         thread::sleep(POLL);
     };
-    let said = std::fs::read_to_string(err.path())?;
-    ensure!(status.code() != Some(PANICKED), "it panicked: {said}");
+    let stderr = std::fs::read_to_string(err.path())?;
+    ensure!(status.code() != Some(PANICKED), "it panicked: {stderr}");
     Ok(match status.success() {
-        true => Ended::Well(std::fs::read_to_string(out.path())?),
-        false => Ended::Refused(said),
+        true => CommandOutcome::Succeeded(std::fs::read_to_string(out.path())?),
+        false => CommandOutcome::Rejected(stderr),
     })
 }
 
-fn remove(place: &Path) -> Result<()> {
-    match std::fs::remove_dir_all(place) {
+fn remove(directory: &Path) -> Result<()> {
+    match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).context(place.display().to_string())
+            Err(error).context(directory.display().to_string())
         }
         _ => Ok(()),
     }
 }
 
-impl Said {
-    /// Adds what was said elsewhere.
-    pub(super) fn join(&mut self, other: Said) {
+impl TerminalStats {
+    /// Adds the counts of another terminal or run.
+    pub(super) fn merge(&mut self, other: TerminalStats) {
         self.commands += other.commands;
-        self.refused += other.refused;
+        self.rejected += other.rejected;
         self.interrupted += other.interrupted;
         self.deletions += other.deletions;
         self.backups += other.backups;
@@ -243,9 +251,9 @@ impl Said {
     }
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for TerminalStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Said { commands, refused, interrupted, deletions, backups, calls } = self;
+        let TerminalStats { commands, rejected: refused, interrupted, deletions, backups, calls } = self;
         write!(
             f,
             "at the terminals {commands} commands ({refused} refused, {interrupted} interrupted), {deletions} deletions of state, {backups} backups, \

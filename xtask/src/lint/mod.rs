@@ -69,7 +69,7 @@ fn config(name: &str) -> PathBuf {
     repository().join("xtask/lint").join(name)
 }
 
-/// The closest directory above `file` that contains `marker`.
+/// Returns the closest directory above `file` that contains `marker`.
 fn enclosing(root: &Path, file: &str, marker: &str) -> Option<PathBuf> {
     let directories = Path::new(file).ancestors().skip(1).map(|directory| root.join(directory));
     directories.into_iter().find(|directory| directory.join(marker).exists())

@@ -1,4 +1,4 @@
-//! Archives whose bytes depend on their files alone: sorted, of one time, and owned by root.
+//! Reproducible archives. Entries are sorted, share one timestamp, and are owned by root.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -9,61 +9,60 @@ use tar::{Builder, EntryType, Header};
 
 /// Files by their path in the archive, without a leading slash.
 #[derive(Clone, Default)]
-pub(super) struct Files {
-    files: BTreeMap<String, File>,
+pub(super) struct FileTree {
+    files: BTreeMap<String, ArchiveEntry>,
 }
 
 #[derive(Clone)]
-struct File {
+struct ArchiveEntry {
     bytes: Vec<u8>,
     mode: u32,
     owner: u64,
     kind: EntryType,
 }
 
-impl Files {
-    /// Adds a file that everybody may read.
-    pub(super) fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
+impl FileTree {
+    /// Adds a world-readable file.
+    pub(super) fn add_file(&mut self, path: &str, text: impl Into<Vec<u8>>) {
         self.put(path, text.into(), 0o644, EntryType::Regular);
     }
 
-    /// Adds a program.
-    pub(super) fn program(&mut self, path: &str, bytes: impl Into<Vec<u8>>) {
+    /// Adds an executable file.
+    pub(super) fn add_executable(&mut self, path: &str, bytes: impl Into<Vec<u8>>) {
         self.put(path, bytes.into(), 0o755, EntryType::Regular);
     }
 
-    /// Adds an empty directory that belongs to this user and group.
-    pub(super) fn directory(&mut self, path: &str, mode: u32, owner: u64) {
+    /// Adds an empty directory with `owner` as its user and group.
+    pub(super) fn add_directory(&mut self, path: &str, mode: u32, owner: u64) {
         let kind = EntryType::Directory;
-        self.files.insert(path.to_owned(), File { bytes: Vec::new(), mode, owner, kind });
+        self.files.insert(path.to_owned(), ArchiveEntry { bytes: Vec::new(), mode, owner, kind });
     }
 
     fn put(&mut self, path: &str, bytes: Vec<u8>, mode: u32, kind: EntryType) {
-        self.files.insert(path.to_owned(), File { bytes, mode, owner: 0, kind });
+        self.files.insert(path.to_owned(), ArchiveEntry { bytes, mode, owner: 0, kind });
     }
 
-    /// The same files below a directory.
-    pub(super) fn below(&self, directory: &str) -> Self {
-        let moved = |(path, file): (&String, &File)| (format!("{directory}/{path}"), file.clone());
+    /// Returns the same files under `directory`.
+    pub(super) fn with_prefix(&self, directory: &str) -> Self {
+        let moved = |(path, file): (&String, &ArchiveEntry)| (format!("{directory}/{path}"), file.clone());
         Self { files: self.files.iter().map(moved).collect() }
     }
 
-    /// Paths and contents of the regular files.
+    /// Returns the paths and contents of the regular files.
     pub(super) fn regular(&self) -> impl Iterator<Item = (&str, &[u8])> {
         let regular = self.files.iter().filter(|(_, file)| file.kind == EntryType::Regular);
         regular.map(|(path, file)| (path.as_str(), file.bytes.as_slice()))
     }
 
-    /// A tar archive of them, with the directories above them.
-    ///
-    /// # Errors
-    /// If a path does not fit.
+    /// Returns a tar archive of the files and their parent directories. Fails if a path does not fit in a
+    /// header.
     pub(super) fn tar(&self, time: u64) -> Result<Vec<u8>> {
         let mut all = self.files.clone();
         for path in self.files.keys() {
             for (end, _) in path.match_indices('/') {
-                let above = File { bytes: Vec::new(), mode: 0o755, owner: 0, kind: EntryType::Directory };
-                all.entry(path[..end].to_owned()).or_insert(above);
+                let parent =
+                    ArchiveEntry { bytes: Vec::new(), mode: 0o755, owner: 0, kind: EntryType::Directory };
+                all.entry(path[..end].to_owned()).or_insert(parent);
             }
         }
         let mut archive = Builder::new(Vec::new());
@@ -83,12 +82,9 @@ impl Files {
     }
 }
 
-/// Compresses bytes; the result names neither a time nor a system.
-///
-/// # Errors
-/// None that a buffer in memory can have.
+/// Compresses bytes without recording a timestamp or an operating system.
 pub(super) fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
-    // 255: an unknown system.
+    // The value 255 means "unknown".
     let mut packed = GzBuilder::new().operating_system(255).write(Vec::new(), Compression::new(9));
     packed.write_all(bytes)?;
     Ok(packed.finish()?)
@@ -99,10 +95,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_archive_has_the_directories_above_its_files_and_depends_on_nothing_else() {
-        let mut files = Files::default();
-        files.text("usr/share/a", "one");
-        files.program("usr/bin/b", "two");
+    fn archive_is_reproducible_with_parents() {
+        let mut files = FileTree::default();
+        files.add_file("usr/share/a", "one");
+        files.add_executable("usr/bin/b", "two");
         let bytes = files.tar(7).unwrap();
         assert_eq!(bytes, files.tar(7).unwrap());
         let mut archive = tar::Archive::new(bytes.as_slice());

@@ -1,9 +1,9 @@
-//! A package for Debian and its relatives, with a service for systemd.
+//! The package for Debian and its derivatives, with a systemd service.
 
 use anyhow::Result;
 
-use super::Input;
-use super::archive::{Files, gzip};
+use super::PackageInput;
+use super::archive::{FileTree, gzip};
 
 const UNIT: &str = include_str!("../../package/debian/shardloom.service");
 const DEFAULT: &str = include_str!("../../package/debian/default");
@@ -14,22 +14,22 @@ const SCRIPTS: [(&str, &str); 3] = [
     ("prerm", include_str!("../../package/debian/prerm")),
     ("postrm", include_str!("../../package/debian/postrm")),
 ];
-/// What `postinst` calls beyond what every Debian has.
-const SCRIPTS_NEED: &str = "passwd";
+/// The package that `postinst` needs in addition to a base Debian system.
+const SCRIPT_DEPENDENCIES: &str = "passwd";
 
-/// Returns the file's name and bytes.
-pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
+/// Builds the package, and returns its file name and contents.
+pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
     let architecture = input.program.architecture.name();
-    let mut data = input.files.below("usr");
-    data.text("usr/lib/systemd/system/shardloom.service", UNIT);
-    data.text("usr/share/doc/shardloom/copyright", COPYRIGHT);
-    data.text("etc/default/shardloom", DEFAULT);
+    let mut data = input.files.with_prefix("usr");
+    data.add_file("usr/lib/systemd/system/shardloom.service", UNIT);
+    data.add_file("usr/share/doc/shardloom/copyright", COPYRIGHT);
+    data.add_file("etc/default/shardloom", DEFAULT);
 
-    let mut control = Files::default();
-    control.text("control", fields(input, &data));
-    control.text("conffiles", "/etc/default/shardloom\n");
+    let mut control = FileTree::default();
+    control.add_file("control", fields(input, &data));
+    control.add_file("conffiles", "/etc/default/shardloom\n");
     for (name, script) in SCRIPTS {
-        control.program(name, script);
+        control.add_executable(name, script);
     }
     let mut package = ar::Builder::new(Vec::new());
     for (name, bytes) in [
@@ -45,12 +45,12 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
     Ok((format!("shardloom_{}_{architecture}.deb", input.version), package.into_inner()?))
 }
 
-fn fields(input: &Input, data: &Files) -> String {
+fn fields(input: &PackageInput, data: &FileTree) -> String {
     let bytes: usize = data.regular().map(|(_, bytes)| bytes.len()).sum();
     let libraries = input.program.glibc().map(|version| format!(", libc6 (>= {version}), libgcc-s1"));
     CONTROL
         .replace("{version}", &input.version)
         .replace("{architecture}", input.program.architecture.name())
         .replace("{kibibytes}", &bytes.div_ceil(1024).to_string())
-        .replace("{depends}", &format!("{SCRIPTS_NEED}{}", libraries.unwrap_or_default()))
+        .replace("{depends}", &format!("{SCRIPT_DEPENDENCIES}{}", libraries.unwrap_or_default()))
 }

@@ -1,6 +1,7 @@
-//! A container image with the binary and no shell, as an archive of an OCI layout. No daemon is asked.
+//! A container image with the binary and no shell, as an OCI layout archive. Building it needs no daemon.
 //!
-//! The archive has the manifest of `docker save`, too: older versions of `docker load` look for nothing else.
+//! The archive also has a `docker save` manifest, which is the only one that older versions of `docker load`
+//! read.
 
 use std::fmt::Write;
 use std::fs;
@@ -12,26 +13,27 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::Input;
-use super::archive::{Files, gzip};
+use super::PackageInput;
+use super::archive::{FileTree, gzip};
 use crate::wasm_target::output;
 
-/// The user of its processes: above all that systems give to people and services.
+/// The container's user ID, which is above the range that systems assign to users and services.
 const USER: u64 = 65532;
 const DATA: &str = "var/lib/shardloom";
-/// The authorities that this machine trusts: components may send requests by HTTPS.
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
-/// Between two health checks.
-const HEALTH_PAUSE: Duration = Duration::from_secs(10);
-/// How long one of them may take.
+/// The CA certificates of this machine, which components need for HTTPS requests.
+const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
+const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
+/// The timeout of a health check.
 const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
-/// So many fail in a row before the container is unhealthy: an election is over by then.
+/// The number of consecutive failures after which the container is unhealthy. An election finishes within
+/// that time.
 const HEALTH_FAILURES_MAX: u32 = 3;
-/// Until the first one has passed, none counts for so long: a new build compiles what is deployed again.
+/// The startup period in which failures are ignored until a check passes. A new build must recompile the
+/// deployed components.
 const HEALTH_START_MAX: Duration = Duration::from_secs(300);
 
-/// Returns the file's name and bytes.
-pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
+/// Builds the image, and returns its file name and contents.
+pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
     let architecture = input.program.architecture.name();
     let layer = root(input)?.tar(input.time)?;
     let packed = gzip(&layer)?;
@@ -45,7 +47,7 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
             "Env": [
                 "PATH=/usr/bin",
                 format!("SHARDLOOM_DATA=/{DATA}/node"),
-                // Where commands in the container find the token of the cluster that its node has made.
+                // Commands in the container find the token of the node's cluster here.
                 format!("XDG_CONFIG_HOME=/{DATA}/config"),
             ],
             "Entrypoint": ["/usr/bin/shardloom"],
@@ -53,10 +55,10 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
             "Volumes": { format!("/{DATA}"): {} },
             "ExposedPorts": { "7080/tcp": {}, "7081/udp": {}, "7082/udp": {} },
             "StopSignal": "SIGTERM",
-            // Docker's own field: OCI reserves the name. `CMD` runs it without a shell.
+            // A Docker extension whose name OCI reserves. `CMD` runs the check without a shell.
             "Healthcheck": {
                 "Test": ["CMD", "/usr/bin/shardloom", "health"],
-                "Interval": nanoseconds(HEALTH_PAUSE),
+                "Interval": nanoseconds(HEALTH_INTERVAL),
                 "Timeout": nanoseconds(HEALTH_WAIT_MAX),
                 "Retries": HEALTH_FAILURES_MAX,
                 "StartPeriod": nanoseconds(HEALTH_START_MAX),
@@ -71,7 +73,7 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
         "history": [{ "created": created, "created_by": "cargo xtask package" }],
     });
 
-    let mut layout = Layout::default();
+    let mut layout = OciLayout::default();
     let layer = layout.blob("application/vnd.oci.image.layer.v1.tar+gzip", packed);
     let config = layout.blob("application/vnd.oci.image.config.v1+json", config.to_string().into_bytes());
     let path =
@@ -91,9 +93,9 @@ pub(super) fn make(input: &Input) -> Result<(String, Vec<u8>)> {
         "mediaType": "application/vnd.oci.image.index.v1+json",
         "manifests": [manifest],
     });
-    layout.files.text("index.json", index.to_string());
-    layout.files.text("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }).to_string());
-    layout.files.text("manifest.json", saved.to_string());
+    layout.files.add_file("index.json", index.to_string());
+    layout.files.add_file("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }).to_string());
+    layout.files.add_file("manifest.json", saved.to_string());
     let file = format!("shardloom-{}-linux-{architecture}.oci.tar", input.version);
     Ok((file, layout.files.tar(input.time)?))
 }
@@ -102,42 +104,42 @@ fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The file system of a container.
-fn root(input: &Input) -> Result<Files> {
-    let mut root = input.files.below("usr");
-    root.text("etc/passwd", format!("shardloom:x:{USER}:{USER}::/{DATA}:/sbin/nologin\n"));
-    root.text("etc/group", format!("shardloom:x:{USER}:\n"));
-    root.directory(DATA, 0o700, USER);
-    root.directory("tmp", 0o1777, 0);
-    match fs::read(AUTHORITIES) {
-        Ok(authorities) => root.text(&AUTHORITIES[1..], authorities),
+/// Returns the container's root file system.
+fn root(input: &PackageInput) -> Result<FileTree> {
+    let mut root = input.files.with_prefix("usr");
+    root.add_file("etc/passwd", format!("shardloom:x:{USER}:{USER}::/{DATA}:/sbin/nologin\n"));
+    root.add_file("etc/group", format!("shardloom:x:{USER}:\n"));
+    root.add_directory(DATA, 0o700, USER);
+    root.add_directory("tmp", 0o1777, 0);
+    match fs::read(CA_CERTIFICATES) {
+        Ok(certificates) => root.add_file(&CA_CERTIFICATES[1..], certificates),
         Err(error) => eprintln!(
-            "the image trusts no authority, so its components cannot use HTTPS: {AUTHORITIES}: {error} (install ca-certificates)"
+            "the image trusts no authority, so its components cannot use HTTPS: {CA_CERTIFICATES}: {error} (install ca-certificates)"
         ),
     }
     for library in &input.program.libraries {
         let bytes = fs::read(library).with_context(|| library.display().to_string())?;
-        root.program(&library.display().to_string()[1..], bytes);
+        root.add_executable(&library.display().to_string()[1..], bytes);
     }
     Ok(root)
 }
 
-/// Blobs by their digests, and what points to them.
+/// An OCI layout: blobs by digest, and the files that refer to them.
 #[derive(Default)]
-struct Layout {
-    files: Files,
+struct OciLayout {
+    files: FileTree,
 }
 
-impl Layout {
+impl OciLayout {
     /// Adds a blob, and returns its descriptor.
     fn blob(&mut self, kind: &str, bytes: Vec<u8>) -> Value {
         let (digest, size) = (digest(&bytes), bytes.len());
-        self.files.text(&Path::new("blobs/sha256").join(&digest).display().to_string(), bytes);
+        self.files.add_file(&Path::new("blobs/sha256").join(&digest).display().to_string(), bytes);
         json!({ "mediaType": kind, "digest": format!("sha256:{digest}"), "size": size })
     }
 }
 
-/// The SHA-256 of the bytes, in hexadecimal.
+/// Returns the SHA-256 digest in hexadecimal.
 pub(super) fn digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");

@@ -1,15 +1,15 @@
-//! `cargo xtask package`: what people install, one kind a file. The same binary and commit give the same
-//! bytes.
+//! `cargo xtask package`: builds the installable packages, with one module per kind. The same binary and
+//! commit produce identical bytes.
 //!
-//! Texts that go into packages as they are lie in `xtask/package`.
+//! Files that are packaged verbatim are in `xtask/package`.
 
 mod archive;
-mod building;
+mod binary;
+mod builder;
 mod chart;
 mod contents;
 mod deb;
 mod image;
-mod program;
 mod tarball;
 mod training;
 
@@ -21,12 +21,12 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use shardloom_harness::artefacts;
 
-use self::archive::Files;
-use self::building::Building;
-use self::program::{Architecture, Program};
+use self::archive::FileTree;
+use self::binary::{Architecture, PackagedBinary};
+use self::builder::BinaryBuilder;
 use crate::wasm_target::output;
 
-/// What a dashboard and an alerting system read, as they are.
+/// The monitoring dashboard and alert rules, which are packaged verbatim.
 const MONITORING: [(&str, &str); 2] = [
     ("shardloom-dashboard.json", include_str!("../../package/monitoring/dashboard.json")),
     ("shardloom-alerts.yaml", include_str!("../../package/monitoring/alerts.yaml")),
@@ -42,14 +42,15 @@ const MONITORING: [(&str, &str); 2] = [
 pub(crate) struct Package {
     /// What to make [default: everything]
     #[arg(value_name = "KIND")]
-    kinds: Vec<Kind>,
+    kinds: Vec<PackageKind>,
     /// Pack this binary, and build none.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
     /// Build for this architecture [default: that of this machine]
     #[arg(long, conflicts_with = "binary")]
     arch: Option<Architecture>,
-    /// Build once, without a profile: in half the time, for a slower binary. So it is for another architecture, too.
+    /// Build once, without a profile: in half the time, for a slower binary. So it is for another
+    /// architecture, too.
     #[arg(long, conflicts_with = "binary")]
     no_training: bool,
     /// Where the packages go [default: target/packages]
@@ -58,7 +59,7 @@ pub(crate) struct Package {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Kind {
+enum PackageKind {
     Tarball,
     Deb,
     Image,
@@ -66,48 +67,49 @@ enum Kind {
     Monitoring,
 }
 
-impl Kind {
-    /// Whether the binary is in it.
-    fn has_program(self) -> bool {
+impl PackageKind {
+    /// Returns whether the package contains the binary.
+    fn has_binary(self) -> bool {
         matches!(self, Self::Tarball | Self::Deb | Self::Image)
     }
 }
 
-/// What packages with the binary are made of.
-struct Input {
-    program: Program,
-    /// The binary with all that belongs to it, as it lies below `/usr`.
-    files: Files,
+/// The inputs of the packages that contain the binary.
+struct PackageInput {
+    program: PackagedBinary,
+    /// The binary and its accompanying files, relative to `/usr`.
+    files: FileTree,
     version: String,
-    /// Seconds since 1970, for every file.
+    /// The modification time of every file, in seconds since the Unix epoch.
     time: u64,
 }
 
 impl Package {
     pub(crate) fn run(self) -> Result<()> {
-        let kinds = if self.kinds.is_empty() { Kind::value_variants().to_vec() } else { self.kinds.clone() };
+        let kinds =
+            if self.kinds.is_empty() { PackageKind::value_variants().to_vec() } else { self.kinds.clone() };
         let out = self.out.clone().unwrap_or_else(|| artefacts::workspace().join("target/packages"));
         fs::create_dir_all(&out).with_context(|| out.display().to_string())?;
-        let (version, time) = (env!("CARGO_PKG_VERSION"), time()?);
-        let mut made = Vec::new();
-        if kinds.iter().any(|kind| kind.has_program()) {
+        let (version, time) = (env!("CARGO_PKG_VERSION"), timestamp()?);
+        let mut packages = Vec::new();
+        if kinds.iter().any(|kind| kind.has_binary()) {
             let input = self.input(version, time)?;
             for kind in &kinds {
-                made.extend(match kind {
-                    Kind::Tarball => Some(tarball::make(&input)?),
-                    Kind::Deb => Some(deb::make(&input)?),
-                    Kind::Image => Some(image::make(&input)?),
-                    Kind::Chart | Kind::Monitoring => None,
+                packages.extend(match kind {
+                    PackageKind::Tarball => Some(tarball::build(&input)?),
+                    PackageKind::Deb => Some(deb::build(&input)?),
+                    PackageKind::Image => Some(image::build(&input)?),
+                    PackageKind::Chart | PackageKind::Monitoring => None,
                 });
             }
         }
-        if kinds.contains(&Kind::Chart) {
-            made.push(chart::make(version, time)?);
+        if kinds.contains(&PackageKind::Chart) {
+            packages.push(chart::build(version, time)?);
         }
-        if kinds.contains(&Kind::Monitoring) {
-            made.extend(MONITORING.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec())));
+        if kinds.contains(&PackageKind::Monitoring) {
+            packages.extend(MONITORING.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec())));
         }
-        for (name, bytes) in made {
+        for (name, bytes) in packages {
             let path = out.join(name);
             fs::write(&path, &bytes).with_context(|| path.display().to_string())?;
             println!("{} ({:.1} MB)", path.display(), bytes.len() as f64 / 1e6);
@@ -118,28 +120,31 @@ impl Package {
     fn build(&self) -> Result<PathBuf> {
         let native = Architecture::native()?;
         let architecture = self.arch.unwrap_or(native);
-        let building = Building::new(architecture)?;
-        let binary =
-            if self.no_training || architecture != native { building.plain() } else { building.trained() }?;
+        let builder = BinaryBuilder::new(architecture)?;
+        let binary = if self.no_training || architecture != native {
+            builder.build_plain()
+        } else {
+            builder.build_with_profile()
+        }?;
         println!("{}", binary.display());
         Ok(binary)
     }
 
-    fn input(&self, version: &str, time: u64) -> Result<Input> {
+    fn input(&self, version: &str, time: u64) -> Result<PackageInput> {
         let binary = self.binary.clone().map_or_else(|| self.build(), Ok)?;
         let work = tempfile::tempdir()?;
-        let program = Program::open(&binary, work.path())?;
-        let own = program.says(&["--version"])?;
-        if own.split_whitespace().last() != Some(version) {
-            bail!("{} is {own}, and this repository has version {version}", binary.display());
+        let program = PackagedBinary::open(&binary, work.path())?;
+        let reported = program.run_with_args(&["--version"])?;
+        if reported.split_whitespace().last() != Some(version) {
+            bail!("{} is {reported}, and this repository has version {version}", binary.display());
         }
         let files = contents::files(&program)?;
-        Ok(Input { program, files, version: version.to_owned(), time })
+        Ok(PackageInput { program, files, version: version.to_owned(), time })
     }
 }
 
-/// The time of all files in packages: `SOURCE_DATE_EPOCH`, else that of the commit.
-fn time() -> Result<u64> {
+/// Returns the timestamp for all packaged files: `SOURCE_DATE_EPOCH`, or else the commit time.
+fn timestamp() -> Result<u64> {
     if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
         return time
             .parse()

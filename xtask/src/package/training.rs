@@ -1,7 +1,7 @@
-//! What a binary is trained by: a cluster of it does what clusters mostly do.
+//! The training workload for profile-guided optimisation: a cluster that performs typical operations.
 //!
-//! The compiler makes code that never ran here small rather than fast. So a new path that calls often take belongs
-//! here.
+//! The compiler optimises code that never ran here for size instead of speed, so add any new hot path to this
+//! workload.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,16 +12,16 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http::Request;
 use shardloom_harness::cluster::{Cluster, READY_MAX};
+use shardloom_harness::durable_calls::DurableCallLoad;
 use shardloom_harness::http::call_path;
-use shardloom_harness::stored::StoredLoad;
-use shardloom_harness::{Options, artefacts};
+use shardloom_harness::{ClusterOptions, artefacts};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::{guests, wasm_target};
 
-/// Each is a run of `shardloom bench`.
+/// The arguments of each `shardloom bench` run.
 const LOADS: [&str; 9] = [
     "counter --clients 1 --method add --body 1",
     "counter --clients 1 --method get",
@@ -33,48 +33,50 @@ const LOADS: [&str; 9] = [
     "web-kv --clients 32 --method PUT --method GET --path /{key} --body tea",
     "kv --clients 4 --method put --method get --body-file {large} --keys 20",
 ];
-/// How long each lasts, for each way to the owner: together long enough for several flushes of the state.
+/// The duration of each load, per route to the owner. Together they are long enough for several state
+/// flushes.
 const LOAD_SECONDS: &str = "3";
 /// The size of a large value.
 const LARGE_BYTES: usize = 256 << 10;
-/// Requests at once on a connection of HTTP/2, and how often they are made.
+/// The number of concurrent streams on an HTTP/2 connection, and the number of requests on each.
 const STREAMS: usize = 32;
 const STREAM_ROUNDS: usize = 200;
-/// How long all of them may take: seconds as a rule, but a binary that counts is slow.
+/// The timeout for all those requests. They normally take seconds, but an instrumented binary is slow.
 const STREAMS_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// Has a cluster of this binary work, and end in order: a process writes its counts when it ends.
+/// Runs the workload on a cluster of this binary, then shuts it down gracefully, because a process writes its
+/// profile on exit.
 pub(super) fn run(binary: &Path) -> Result<()> {
     guests::build_rust(&wasm_target::ensure()?)?;
     artefacts::use_binary(binary.to_owned());
     eprintln!("==> training");
-    let mut cluster = Cluster::start_with(Options { shards: 1024, ..Options::of(3)? })?;
+    let mut cluster = Cluster::start_with(ClusterOptions { shards: 1024, ..ClusterOptions::new(3)? })?;
     cluster.deploy("counter", "counter", &[])?;
     cluster.deploy("counter", "objects", &["--state-scope", "object"])?;
     cluster.deploy("web-kv", "web-kv", &["--key-from", "path:1"])?;
     cluster.deploy("kv", "kv", &[])?;
-    StoredLoad::deploy(&cluster)?;
+    DurableCallLoad::deploy(&cluster)?;
 
     let large = cluster.directory().join("large");
     fs::write(&large, vec![b'v'; LARGE_BYTES])?;
     let bench = |load: &str| {
         let load = load.split(' ').map(|word| word.replace("{large}", &large.to_string_lossy()));
         let load: Vec<String> = load.collect();
-        let mut words = vec!["bench", "--warm-up", "0", "--seconds", LOAD_SECONDS];
-        words.extend(load.iter().map(String::as_str));
-        cluster.cli(&words)
+        let mut args = vec!["bench", "--warm-up", "0", "--seconds", LOAD_SECONDS];
+        args.extend(load.iter().map(String::as_str));
+        cluster.cli(&args)
     };
     for load in LOADS {
         bench(load)?;
     }
     let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-    StoredLoad { nodes, clients: 8, name: "stored".to_owned() }.during(|| bench(LOADS[0]))?;
-    let threads = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    DurableCallLoad { nodes, clients: 8, name: "stored".to_owned() }.run_during(|| bench(LOADS[0]))?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let calls = call_by_http2(cluster.node(0).addresses.http);
-    let called = threads.block_on(async { timeout(STREAMS_TIME_MAX, calls).await });
+    let called = runtime.block_on(async { timeout(STREAMS_TIME_MAX, calls).await });
     called.context("the calls by HTTP/2 were not answered in time")??;
 
-    // Hand-overs, a start from disk, and copies of shards.
+    // Exercise handovers, a start from disk, and shard copies.
     cluster.terminate(1)?;
     cluster.restart(1)?;
     cluster.join()?;

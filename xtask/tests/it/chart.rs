@@ -1,4 +1,5 @@
-//! The chart, rendered by Helm and held against the schemas of Kubernetes; and the changes that it refuses.
+//! Renders the chart with Helm, validates it against the Kubernetes schemas, and tests the changes that it
+//! rejects.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,45 +8,49 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::check;
 
-use crate::made::{package, said, tool};
+use crate::packages::{package, stdout_of, tool};
 
-/// The oldest version that the chart names, and the newest that there are schemas of.
+/// The oldest version that the chart supports, and the newest for which schemas exist.
 const VERSIONS: [&str; 2] = ["1.30", "1.37"];
-/// Ways to install it: by itself, and with all that can be chosen.
-const CHOICES: [&str; 2] = [
+/// The values to install with: the defaults, and every option set.
+const VALUE_SETS: [&str; 2] = [
     "nodes=3",
     "nodes=1,tls.secret=tls,secret.existing=mine,volume.class=fast,networkPolicy=false,env.SHARDLOOM_LOG=debug,\
      image.pullSecrets[0].name=registry,nodeSelector.disk=nvme,podAnnotations.team=core,\
      tolerations[0].operator=Exists,admissionPolicy=false",
 ];
-/// How long a node may take to end once it is removed.
-const END_MAX: Duration = Duration::from_secs(60);
-/// So much of the end of a container's log Kubernetes keeps in the status of its pod.
-const LAST_WORDS_BYTES_MAX: usize = 2048;
+/// The time that a node may take to exit after it is removed.
+const EXIT_MAX: Duration = Duration::from_secs(60);
+/// The length of the log tail that Kubernetes keeps in a pod's status.
+const TERMINATION_MESSAGE_BYTES_MAX: usize = 2048;
 
-fn render(helm: &Path, chart: &Path, choices: &str) -> Result<String> {
-    said(Command::new(helm.join("helm/helm")).args(["template", "one"]).arg(chart).args(["--set", choices]))
+fn render(helm: &Path, chart: &Path, overrides: &str) -> Result<String> {
+    stdout_of(
+        Command::new(helm.join("helm/helm")).args(["template", "one"]).arg(chart).args(["--set", overrides]),
+    )
 }
 
-/// A release `one` that is installed. The chart finds what Kubernetes has of it in values: `index` takes the
-/// arguments of `lookup`.
+/// A simulated installed release named `one`. The chart reads the live Kubernetes objects from values,
+/// because `lookup` is replaced by `index` with the same arguments.
 struct Release {
     helm: PathBuf,
     directory: tempfile::TempDir,
-    set: Value,
+    stateful_set: Value,
     pods: Vec<Value>,
     claims: Vec<Value>,
 }
 
 impl Release {
-    /// One of five nodes with disks of 20Gi; none where there is no Helm.
-    fn of_five(name: &str) -> Result<Option<Self>> {
+    /// Creates a release of five nodes with 20Gi volumes. Returns `None` if Helm is not available.
+    fn with_five_nodes(name: &str) -> Result<Option<Self>> {
         let Some(helm) = tool("helm") else { return Ok(None) };
         let directory = tempfile::tempdir()?;
-        said(Command::new("tar").arg("-xzf").arg(package("chart", name)?).arg("-C").arg(directory.path()))?;
+        stdout_of(
+            Command::new("tar").arg("-xzf").arg(package("chart", name)?).arg("-C").arg(directory.path()),
+        )?;
         let live = directory.path().join("shardloom/templates/_live.tpl");
         fs::write(&live, fs::read_to_string(&live)?.replace("lookup ", "index .Values.global "))?;
         let disk = json!({ "spec": { "resources": { "requests": { "storage": "20Gi" } } } });
@@ -54,12 +59,18 @@ impl Release {
             "spec": { "replicas": 5, "volumeClaimTemplates": [disk] },
         });
         let claim = |number: u32| json!({ "metadata": { "name": format!("data-one-shardloom-{number}") } });
-        Ok(Some(Self { helm, directory, set, pods: Vec::new(), claims: (0..5).map(claim).collect() }))
+        Ok(Some(Self {
+            helm,
+            directory,
+            stateful_set: set,
+            pods: Vec::new(),
+            claims: (0..5).map(claim).collect(),
+        }))
     }
 
-    /// A pod whose node has ended with this log, and was started again.
-    fn ended(&mut self, number: u32, log: &str, state: Restarted) {
-        let ready = matches!(state, Restarted::Ready);
+    /// Adds a pod whose node exited with this log and was restarted.
+    fn add_restarted_pod(&mut self, number: u32, log: &str, state: PodState) {
+        let ready = matches!(state, PodState::Ready);
         let node =
             json!({ "name": "node", "ready": ready, "lastState": { "terminated": { "message": log } } });
         self.pods.push(json!({
@@ -80,77 +91,83 @@ impl Release {
         self.pods = (0..5).map(pod).collect();
     }
 
-    fn upgrade(&self, choices: &str) -> Result<String> {
+    fn upgrade(&self, overrides: &str) -> Result<String> {
         let all = |items: &[Value]| json!({ "default": { "": { "items": items } } });
         let global = json!({
-            "apps/v1": { "StatefulSet": { "default": { "one-shardloom": self.set } } },
+            "apps/v1": { "StatefulSet": { "default": { "one-shardloom": self.stateful_set } } },
             "v1": { "Pod": all(&self.pods), "PersistentVolumeClaim": all(&self.claims) },
         });
         let values = self.directory.path().join("live.json");
         fs::write(&values, json!({ "global": global }).to_string())?;
         let mut helm = Command::new(self.helm.join("helm/helm"));
-        helm.args(["template", "one", "--namespace", "default", "--set", choices, "--values"]).arg(values);
-        said(helm.arg(self.directory.path().join("shardloom")))
+        helm.args(["template", "one", "--namespace", "default", "--set", overrides, "--values"]).arg(values);
+        stdout_of(helm.arg(self.directory.path().join("shardloom")))
     }
 }
 
-/// What has come of a new start.
+/// The state of a pod after a restart.
 #[derive(Clone, Copy)]
-enum Restarted {
+enum PodState {
     Ready,
     NotReady,
 }
 
-/// Holds that Helm has refused, with these words.
-fn refused(rendered: Result<String>, words: &str) -> Result<()> {
-    let Err(error) = rendered else { bail!("it is taken, and not refused with {words:?}") };
+/// Checks that Helm failed with a message that contains `expected`.
+fn expect_rejection(rendered: Result<String>, expected: &str) -> Result<()> {
+    let Err(error) = rendered else { bail!("it is taken, and not refused with {expected:?}") };
     let error = error.to_string();
-    // The first line has the command, and so whatever was chosen.
-    let (_, refusal) = error.split_once('\n').with_context(|| error.clone())?;
-    ensure!(refusal.contains(words), "it is not refused with {words:?}: {error}");
+    // Skip the first line, which has the command and so contains the values that were set.
+    let (_, message) = error.split_once('\n').with_context(|| error.clone())?;
+    ensure!(message.contains(expected), "it is not refused with {expected:?}: {error}");
     Ok(())
 }
 
-/// The one object of this kind.
+/// Returns the only object of this kind.
 fn object<'a>(rendered: &'a str, kind: &str) -> Result<&'a str> {
     let line = format!("\nkind: {kind}\n");
-    rendered.split("\n---\n").find(|one| one.contains(&line)).with_context(|| format!("there is no {kind}"))
+    rendered
+        .split("\n---\n")
+        .find(|document| document.contains(&line))
+        .with_context(|| format!("there is no {kind}"))
 }
 
 #[test]
-fn kubernetes_accepts_what_the_chart_makes() -> Result<()> {
+fn chart_matches_kubernetes_schemas() -> Result<()> {
     let (Some(helm), Some(schemas)) = (tool("helm"), tool("kubernetes-validate")) else { return Ok(()) };
     let chart = package("chart", "chart")?;
-    said(Command::new(helm.join("helm/helm")).args(["lint", "--strict"]).arg(&chart))?;
-    for choices in CHOICES {
+    stdout_of(Command::new(helm.join("helm/helm")).args(["lint", "--strict"]).arg(&chart))?;
+    for overrides in VALUE_SETS {
         let rendered = tempfile::NamedTempFile::new()?;
-        fs::write(rendered.path(), render(&helm, &chart, choices)?)?;
+        fs::write(rendered.path(), render(&helm, &chart, overrides)?)?;
         for version in VERSIONS {
             let mut check = Command::new("python3");
             check.args(["-m", "kubernetes_validate", "--strict", "--no-warn", "-k", version]);
-            let checked = said(check.arg(rendered.path()).env("PYTHONPATH", &schemas))?;
-            ensure!(checked.contains("statefulset"), "{version} with {choices}: {checked}");
+            let checked = stdout_of(check.arg(rendered.path()).env("PYTHONPATH", &schemas))?;
+            ensure!(checked.contains("statefulset"), "{version} with {overrides}: {checked}");
         }
     }
     Ok(())
 }
 
 #[test]
-fn nodes_of_a_chart_find_each_other_by_names_that_are_there_before_they_are_ready() -> Result<()> {
+fn discovery_includes_unready_pods() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
     let rendered = render(&helm, &package("chart", "chart-names")?, "nodes=3")?;
     let documents: Vec<&str> = rendered.split("\n---\n").collect();
-    let headless = documents.iter().find(|one| one.contains("name: one-shardloom-nodes\n"));
-    ensure!(headless.is_some_and(|one| one.contains("publishNotReadyAddresses: true")), "{headless:?}");
+    let headless = documents.iter().find(|document| document.contains("name: one-shardloom-nodes\n"));
+    ensure!(
+        headless.is_some_and(|document| document.contains("publishNotReadyAddresses: true")),
+        "{headless:?}"
+    );
     let found = "--find=dns:one-shardloom-nodes.default.svc.cluster.local\n";
     ensure!(rendered.contains(found), "the nodes look elsewhere:\n{rendered}");
-    // Nodes that wait for each other must all be started at once.
+    // Nodes that wait for each other must start in parallel.
     ensure!(rendered.contains("podManagementPolicy: Parallel"), "they are started one by one");
     Ok(())
 }
 
 #[test]
-fn nodes_of_a_chart_listen_on_addresses_of_both_versions_of_ip() -> Result<()> {
+fn nodes_listen_dual_stack() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
     let rendered = render(&helm, &package("chart", "chart-addresses")?, "nodes=3")?;
     for flag in ["--http=[::]:7080", "--peer=[::]:7081", "--gossip=[::]:7082"] {
@@ -160,7 +177,7 @@ fn nodes_of_a_chart_listen_on_addresses_of_both_versions_of_ip() -> Result<()> {
 }
 
 #[test]
-fn another_number_of_nodes_changes_neither_the_pods_nor_the_policy() -> Result<()> {
+fn scaling_preserves_pods_and_policy() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
     let chart = package("chart", "chart-number")?;
     let (three, five) = (render(&helm, &chart, "nodes=3")?, render(&helm, &chart, "nodes=5")?);
@@ -175,10 +192,10 @@ fn another_number_of_nodes_changes_neither_the_pods_nor_the_policy() -> Result<(
 }
 
 #[test]
-fn values_that_would_do_nothing_are_refused() -> Result<()> {
+fn ineffective_values_are_rejected() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
     let chart = package("chart", "chart-values")?;
-    for (choice, words) in [
+    for (setting, expected) in [
         ("replicaCount=5", "replicaCount"),
         ("volume.storage=50Gi", "storage"),
         ("tls.secretName=tls", "secretName"),
@@ -190,15 +207,15 @@ fn values_that_would_do_nothing_are_refused() -> Result<()> {
         ("nodes=0", "nodes"),
         ("nodes=five", "nodes"),
     ] {
-        refused(render(&helm, &chart, choice), words).context(choice)?;
+        expect_rejection(render(&helm, &chart, setting), expected).context(setting)?;
     }
     Ok(())
 }
 
 #[test]
-fn what_a_release_has_set_to_null_is_taken_again() -> Result<()> {
-    let Some(release) = Release::of_five("chart-nulls")? else { return Ok(()) };
-    // With --reuse-values, the values of the release stand in place of the chart's own, with their nulls.
+fn reused_null_values_are_accepted() -> Result<()> {
+    let Some(release) = Release::with_five_nodes("chart-nulls")? else { return Ok(()) };
+    // With `--reuse-values`, the release's values replace the chart's defaults, including any nulls.
     let values = json!({
         "nodes": "5", "domain": "cluster.local", "networkPolicy": null,
         "image": { "repository": "shardloom", "tag": null, "pullPolicy": null, "pullSecrets": null },
@@ -211,81 +228,82 @@ fn what_a_release_has_set_to_null_is_taken_again() -> Result<()> {
 }
 
 #[test]
-fn nodes_are_taken_away_only_once_each_has_said_that_it_was_removed() -> Result<()> {
-    let Some(mut release) = Release::of_five("chart-fewer")? else { return Ok(()) };
+fn scale_down_requires_node_removal() -> Result<()> {
+    let Some(mut release) = Release::with_five_nodes("chart-fewer")? else { return Ok(()) };
     let mut log = String::new();
-    check(Options::of(4), |cluster| {
+    check(ClusterOptions::new(4), |cluster| {
         let id = cluster.id_of(3)?;
         cluster.cli(&["node", "drain", &id, "--wait", "60"])?;
         cluster.cli(&["node", "remove", &id])?;
-        cluster.node_mut(3).ended(END_MAX)?;
-        // Kubernetes starts it again, too.
+        cluster.node_mut(3).wait_for_exit(EXIT_MAX)?;
+        // Kubernetes would also restart the node.
         cluster.restart(3)?;
-        cluster.node_mut(3).ended(END_MAX)?;
-        let all = fs::read(cluster.node(3).log())?;
-        log = String::from_utf8_lossy(&all[all.len().saturating_sub(LAST_WORDS_BYTES_MAX)..]).into_owned();
+        cluster.node_mut(3).wait_for_exit(EXIT_MAX)?;
+        let all = fs::read(cluster.node(3).log_path())?;
+        log = String::from_utf8_lossy(&all[all.len().saturating_sub(TERMINATION_MESSAGE_BYTES_MAX)..])
+            .into_owned();
         Ok(())
     });
     let set = release.upgrade("nodes=5")?;
     ensure!(set.contains("terminationMessagePolicy: FallbackToLogsOnError"), "no pod would tell:\n{set}");
     ensure!(!set.contains("shardloom/checked: "), "the policy would let fewer through:\n{set}");
-    refused(release.upgrade("nodes=3"), "replicas on one-shardloom-4, one-shardloom-3.")?;
+    expect_rejection(release.upgrade("nodes=3"), "replicas on one-shardloom-4, one-shardloom-3.")?;
 
-    release.ended(4, &log, Restarted::NotReady);
+    release.add_restarted_pod(4, &log, PodState::NotReady);
     release.upgrade("nodes=4")?;
     let later = format!("{log}shardloom: the disk is full\n");
     for (log, state) in
-        [("", Restarted::NotReady), (later.as_str(), Restarted::NotReady), (log.as_str(), Restarted::Ready)]
+        [("", PodState::NotReady), (later.as_str(), PodState::NotReady), (log.as_str(), PodState::Ready)]
     {
-        release.ended(3, log, state);
-        refused(release.upgrade("nodes=3"), "replicas on one-shardloom-3.")?;
+        release.add_restarted_pod(3, log, state);
+        expect_rejection(release.upgrade("nodes=3"), "replicas on one-shardloom-3.")?;
         release.pods.pop();
     }
-    release.ended(3, &log, Restarted::NotReady);
+    release.add_restarted_pod(3, &log, PodState::NotReady);
     let fewer = release.upgrade("nodes=3")?;
     ensure!(fewer.contains("shardloom/checked: \"3/a1/7\""), "the policy would refuse it:\n{fewer}");
     Ok(())
 }
 
 #[test]
-fn the_word_of_a_person_that_nodes_were_removed_is_good_for_one_change() -> Result<()> {
-    let Some(mut release) = Release::of_five("chart-word")? else { return Ok(()) };
-    refused(release.upgrade("nodes=4"), "shardloom/removed=4/a1/7")?;
-    release.set["metadata"]["annotations"] = json!({ "shardloom/removed": "4/a1/7" });
+fn removal_annotation_allows_one_change() -> Result<()> {
+    let Some(mut release) = Release::with_five_nodes("chart-word")? else { return Ok(()) };
+    expect_rejection(release.upgrade("nodes=4"), "shardloom/removed=4/a1/7")?;
+    release.stateful_set["metadata"]["annotations"] = json!({ "shardloom/removed": "4/a1/7" });
     release.upgrade("nodes=4")?;
-    refused(release.upgrade("nodes=3"), "from 5 nodes to 3")?;
-    release.set["metadata"]["generation"] = json!(9);
-    refused(release.upgrade("nodes=4"), "from 5 nodes to 4")
+    expect_rejection(release.upgrade("nodes=3"), "from 5 nodes to 3")?;
+    release.stateful_set["metadata"]["generation"] = json!(9);
+    expect_rejection(release.upgrade("nodes=4"), "from 5 nodes to 4")
 }
 
 #[test]
-fn where_no_node_runs_their_disks_say_how_many_there_are() -> Result<()> {
-    let Some(mut release) = Release::of_five("chart-claims")? else { return Ok(()) };
+fn volume_claims_determine_node_count() -> Result<()> {
+    let Some(mut release) = Release::with_five_nodes("chart-claims")? else { return Ok(()) };
     for other in ["data-one-shardloom-2-8", "data-two-shardloom-8", "8"] {
         release.claims.push(json!({ "metadata": { "name": other } }));
     }
-    release.set["spec"]["replicas"] = json!(0);
-    refused(release.upgrade("nodes=3"), "--set nodes=5.")?;
-    release.set = json!({});
-    refused(release.upgrade("nodes=3"), "--set nodes=5.")?;
+    release.stateful_set["spec"]["replicas"] = json!(0);
+    expect_rejection(release.upgrade("nodes=3"), "--set nodes=5.")?;
+    release.stateful_set = json!({});
+    expect_rejection(release.upgrade("nodes=3"), "--set nodes=5.")?;
     release.upgrade("nodes=5").map(drop)
 }
 
 #[test]
-fn other_disks_are_refused_with_what_to_do() -> Result<()> {
-    let Some(mut release) = Release::of_five("chart-disks")? else { return Ok(()) };
+fn volume_changes_rejected_with_instructions() -> Result<()> {
+    let Some(mut release) = Release::with_five_nodes("chart-disks")? else { return Ok(()) };
     release.upgrade("nodes=5,volume.size=20480Mi")?;
-    refused(release.upgrade("nodes=5,volume.size=20G"), "--set volume.size=20Gi.")?;
-    refused(release.upgrade("nodes=5,volume.class=fast"), "class of existing volumes is immutable")?;
+    expect_rejection(release.upgrade("nodes=5,volume.size=20G"), "--set volume.size=20Gi.")?;
+    expect_rejection(release.upgrade("nodes=5,volume.class=fast"), "class of existing volumes is immutable")?;
     let larger = "nodes=5,volume.size=0.5Ti";
-    refused(release.upgrade(larger), "data-one-shardloom-4 --patch")?;
-    refused(release.upgrade(larger), "delete --cascade=orphan statefulset/one-shardloom")?;
-    release.set = json!({});
+    expect_rejection(release.upgrade(larger), "data-one-shardloom-4 --patch")?;
+    expect_rejection(release.upgrade(larger), "delete --cascade=orphan statefulset/one-shardloom")?;
+    release.stateful_set = json!({});
     ensure!(release.upgrade(larger)?.contains("storage: 0.5Ti"), "new nodes get the old size");
     Ok(())
 }
 
-/// The values of all lines with this key.
+/// Returns the values of all lines with this key.
 fn values_of<'a>(yaml: &'a str, key: &str) -> Vec<&'a str> {
     let value = |line: &'a str| line.trim_start_matches([' ', '-']).strip_prefix(key)?.strip_prefix(": ");
     yaml.lines().filter_map(value).collect()
@@ -306,8 +324,8 @@ fn ports_survive_merge_by_number() -> Result<()> {
 }
 
 #[test]
-fn rollout_is_rejected_while_a_pod_is_down() -> Result<()> {
-    let Some(mut release) = Release::of_five("chart-rollout")? else { return Ok(()) };
+fn unready_pod_blocks_rollout() -> Result<()> {
+    let Some(mut release) = Release::with_five_nodes("chart-rollout")? else { return Ok(()) };
     let new_image = "nodes=5,image.tag=2";
     // The highest pod is replaced first, and a cluster without a ready pod has nothing to lose.
     for down in [&[][..], &[4], &[0, 1, 2, 3, 4]] {
@@ -318,15 +336,15 @@ fn rollout_is_rejected_while_a_pod_is_down() -> Result<()> {
     release.set_pods_down(&[]);
     release.pods[2]["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     release.pods.remove(0);
-    refused(release.upgrade(new_image), "not ready: one-shardloom-0, one-shardloom-2.")?;
+    expect_rejection(release.upgrade(new_image), "not ready: one-shardloom-0, one-shardloom-2.")?;
 
     release.set_pods_down(&[1]);
     let checksum = values_of(&installed, "shardloom/pod-checksum").concat().replace('"', "");
-    release.set["metadata"]["annotations"] = json!({ "shardloom/pod-checksum": checksum });
+    release.stateful_set["metadata"]["annotations"] = json!({ "shardloom/pod-checksum": checksum });
     release.upgrade("nodes=7").context("adding nodes restarts no pod")?;
-    refused(release.upgrade(new_image), "shardloom/allow-unready=a1/7")?;
-    release.set["metadata"]["annotations"]["shardloom/allow-unready"] = json!("a1/7");
+    expect_rejection(release.upgrade(new_image), "shardloom/allow-unready=a1/7")?;
+    release.stateful_set["metadata"]["annotations"]["shardloom/allow-unready"] = json!("a1/7");
     release.upgrade(new_image)?;
-    release.set["metadata"]["generation"] = json!(8);
-    refused(release.upgrade(new_image), "not ready: one-shardloom-1.")
+    release.stateful_set["metadata"]["generation"] = json!(8);
+    expect_rejection(release.upgrade(new_image), "not ready: one-shardloom-1.")
 }

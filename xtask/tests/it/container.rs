@@ -1,5 +1,5 @@
-//! The image, unpacked and run as a runtime would: process 1, no shell, no home, no root, and nothing to
-//! write to but its volume.
+//! Unpacks the image and runs it as a container runtime would: as PID 1, without a shell, home directory or
+//! root, and with only its volume writable.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -12,16 +12,16 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use shardloom_harness::network::Network;
 use shardloom_harness::process::clean_environment;
-use shardloom_harness::{Http, tool, until};
+use shardloom_harness::{HttpClient, tool, until};
 
-use crate::made::{package, said};
+use crate::packages::{package, stdout_of};
 
-/// How long things may take on a machine that does much else.
-const SOON: Duration = Duration::from_secs(120);
-/// The user that the image names.
+/// A timeout that allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The image's user ID.
 const USER: u32 = 65532;
-/// Makes of a directory what a container sees, and becomes its first process; `$0` is the directory, `$1` the
-/// volume.
+/// A script that sets up the container's mounts and then becomes its first process. `$0` is the root
+/// directory, and `$1` is the volume.
 const ENTER: &str = r#"
 set -e
 mount --bind "$0" "$0"
@@ -37,13 +37,13 @@ shift
 exec "$@"
 "#;
 
-/// A blob of a layout, whose name is the digest of its bytes.
+/// Returns the path of a blob in a layout, after verifying its digest and size.
 fn blob(layout: &Path, descriptor: &Value) -> Result<PathBuf> {
     let digest = descriptor["digest"].as_str().context("no digest")?;
     let path = layout.join("blobs").join(digest.replace(':', "/"));
     let bytes = fs::read(&path).with_context(|| path.display().to_string())?;
-    let own = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    ensure!(digest == format!("sha256:{own}"), "{digest} has other bytes");
+    let actual = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    ensure!(digest == format!("sha256:{actual}"), "{digest} has other bytes");
     ensure!(descriptor["size"] == bytes.len(), "{digest} has {} bytes", bytes.len());
     Ok(path)
 }
@@ -52,69 +52,69 @@ fn json(path: PathBuf) -> Result<Value> {
     Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
 
-fn texts(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(|one| one.as_str().map(str::to_owned)).collect()
+fn strings(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().filter_map(|item| item.as_str().map(str::to_owned)).collect()
 }
 
-/// Unpacks an image below a directory, and returns its configuration.
+/// Unpacks an image into a directory, and returns its configuration.
 fn unpack(image: &Path, directory: &Path) -> Result<Value> {
     let (layout, root) = (directory.join("layout"), directory.join("root"));
     for directory in [&layout, &root.join("proc"), &root.join("dev")] {
         fs::create_dir_all(directory)?;
     }
-    said(Command::new("tar").arg("-xf").arg(image).arg("-C").arg(&layout))?;
+    stdout_of(Command::new("tar").arg("-xf").arg(image).arg("-C").arg(&layout))?;
     let manifest = json(blob(&layout, &json(layout.join("index.json"))?["manifests"][0])?)?;
     for layer in manifest["layers"].as_array().context("no layers")? {
-        said(Command::new("tar").arg("-xzpf").arg(blob(&layout, layer)?).arg("-C").arg(&root))?;
+        stdout_of(Command::new("tar").arg("-xzpf").arg(blob(&layout, layer)?).arg("-C").arg(&root))?;
     }
     Ok(json(blob(&layout, &manifest["config"])?)?["config"].clone())
 }
 
-/// A container that ends with its test.
+/// A container that is killed on drop.
 struct Container {
     runtime: Child,
     environment: Vec<String>,
 }
 
 impl Container {
-    fn start(directory: &Path, config: &Value, words: &[String]) -> Result<Self> {
+    fn start(directory: &Path, config: &Value, args: &[String]) -> Result<Self> {
         let volume = directory.join("volume");
         fs::create_dir(&volume)?;
         chown(&volume, Some(USER), Some(USER))?;
-        let environment = texts(&config["Env"]);
+        let environment = strings(&config["Env"]);
         let user = config["User"].as_str().context("no user")?;
         let mut runtime = Command::new("unshare");
         runtime.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", ENTER]);
         runtime.arg(directory.join("root")).arg(&volume);
         runtime.args(["env", "-i"]).args(&environment).arg("/usr/sbin/chroot");
         runtime.arg(format!("--userspec={user}")).arg(directory.join("root"));
-        runtime.args(texts(&config["Entrypoint"])).args(words);
+        runtime.args(strings(&config["Entrypoint"])).args(args);
         let runtime = runtime.stdin(Stdio::null()).spawn().context("unshare")?;
         Ok(Self { runtime, environment })
     }
 
-    /// Its first process, as this side knows it.
-    fn first(&self) -> Result<String> {
+    /// Returns the host PID of the container's first process.
+    fn init_pid(&self) -> Result<String> {
         let id = self.runtime.id();
         let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
         Ok(children.split_whitespace().next().context("it has no process")?.to_owned())
     }
 
-    /// Runs a program within it, as `docker exec` does.
-    fn exec(&self, words: &[&str]) -> Result<String> {
-        let first = self.first()?;
+    /// Runs a program in the container, like `docker exec`.
+    fn exec(&self, args: &[&str]) -> Result<String> {
+        let first = self.init_pid()?;
         let mut enter = Command::new("nsenter");
         enter.args(["--target", &first, "--mount", "--pid", &format!("--root=/proc/{first}/root")]);
-        enter.args(["--wd=/", &format!("--setuid={USER}"), &format!("--setgid={USER}")]).args(words);
-        enter.env_clear().envs(self.environment.iter().filter_map(|one| one.split_once('=')));
-        said(&mut enter)
+        enter.args(["--wd=/", &format!("--setuid={USER}"), &format!("--setgid={USER}")]).args(args);
+        enter.env_clear().envs(self.environment.iter().filter_map(|variable| variable.split_once('=')));
+        stdout_of(&mut enter)
     }
 
-    /// Runs the health check that the image names.
+    /// Runs the image's health check.
     fn check_health(&self, config: &Value) -> Result<String> {
-        let test = texts(&config["Healthcheck"]["Test"]);
-        let words: Vec<&str> = test.iter().map(String::as_str).collect();
-        self.exec(words.strip_prefix(&["CMD"]).context("no health check that runs without a shell")?)
+        let test = strings(&config["Healthcheck"]["Test"]);
+        let args: Vec<&str> = test.iter().map(String::as_str).collect();
+        self.exec(args.strip_prefix(&["CMD"]).context("no health check that runs without a shell")?)
     }
 }
 
@@ -126,7 +126,7 @@ impl Drop for Container {
 }
 
 #[test]
-fn an_image_runs_without_shell_root_and_home_and_ends_when_told() -> Result<()> {
+fn image_runs_unprivileged_and_stops_cleanly() -> Result<()> {
     if let Err(error) =
         tool::run("unshare", &["--mount", "--pid", "--fork", "mount", "-t", "proc", "proc", "/proc"])
     {
@@ -134,8 +134,8 @@ fn an_image_runs_without_shell_root_and_home_and_ends_when_told() -> Result<()> 
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    // Others than root go through it to the volume.
-    said(Command::new("chmod").arg("755").arg(directory.path()))?;
+    // Non-root users must traverse this directory to reach the volume.
+    stdout_of(Command::new("chmod").arg("755").arg(directory.path()))?;
     let mut config = unpack(&package("image", "image")?, directory.path())?;
     for shell in ["bin/sh", "usr/bin/sh", "usr/bin/bash"] {
         ensure!(!directory.path().join("root").join(shell).exists(), "the image has a shell: {shell}");
@@ -143,18 +143,20 @@ fn an_image_runs_without_shell_root_and_home_and_ends_when_told() -> Result<()> 
     let environment = config["Env"].to_string();
     ensure!(!environment.contains("\"HOME="), "the image has a home: {environment}");
 
-    let mut network = Network::own()?;
+    let mut network = Network::loopback()?;
     let at = network.addresses(0)?;
-    // As `docker run --env` does: the node and its health check both see it.
+    // Like `docker run --env`, this sets the variable for both the node and its health check.
     config["Env"].as_array_mut().context("no variables")?.push(format!("SHARDLOOM_HTTP={}", at.http).into());
     let flags = format!("node --bootstrap --peer {} --gossip {}", at.peer, at.gossip);
-    let words: Vec<String> = flags.split(' ').map(str::to_owned).collect();
-    let mut container = Container::start(directory.path(), &config, &words)?;
-    let (http, server) = (Http::new(), format!("http://{}", at.http));
-    until("a node that is ready", SOON, || http.ask("GET", format!("{server}/readyz")).send()?.good())?;
+    let args: Vec<String> = flags.split(' ').map(str::to_owned).collect();
+    let mut container = Container::start(directory.path(), &config, &args)?;
+    let (http, server) = (HttpClient::new(), format!("http://{}", at.http));
+    until("a node that is ready", TIMEOUT, || {
+        http.request("GET", format!("{server}/readyz")).send()?.ensure_ok()
+    })?;
     ensure!(directory.path().join("volume/node/wal").exists(), "the node's data is not on the volume");
 
-    until("a container that is healthy", SOON, || container.check_health(&config))?;
+    until("a container that is healthy", TIMEOUT, || container.check_health(&config))?;
     container.environment.push(format!("SHARDLOOM_SERVER=http://{}", network.addresses(1)?.http));
     ensure!(container.check_health(&config).is_err(), "it is healthy where no node answers");
     container.environment.pop();
@@ -162,17 +164,17 @@ fn an_image_runs_without_shell_root_and_home_and_ends_when_told() -> Result<()> 
     let component = "/usr/share/shardloom/accounts.wasm";
     container.exec(&["/usr/bin/shardloom", "deploy", component, "--server", &server])?;
     let call = format!("{server}/v1/call/accounts/ada?method=add");
-    let sum = http.ask("POST", call).body("50").send()?.good()?.text();
+    let sum = http.request("POST", call).body("50").send()?.ensure_ok()?.text();
     ensure!(sum == "50", "the call answers {sum:?}");
 
-    said(Command::new("kill").args(["-TERM", &container.first()?]))?;
-    let ended = until("the node's end", SOON, || container.runtime.try_wait()?.context("it still runs"))?;
-    ensure!(ended.success(), "the node ended with {ended}");
+    stdout_of(Command::new("kill").args(["-TERM", &container.init_pid()?]))?;
+    let status = until("the node's end", TIMEOUT, || container.runtime.try_wait()?.context("it still runs"))?;
+    ensure!(status.success(), "the node ended with {status}");
     Ok(())
 }
 
 #[test]
-fn packages_of_the_same_binary_are_the_same_bytes() -> Result<()> {
+fn packages_are_reproducible() -> Result<()> {
     for kind in ["tarball", "chart"] {
         let (one, other) = (package(kind, "once")?, package(kind, "again")?);
         ensure!(fs::read(&one)? == fs::read(&other)?, "{} differs", one.display());
@@ -181,21 +183,21 @@ fn packages_of_the_same_binary_are_the_same_bytes() -> Result<()> {
 }
 
 #[test]
-fn a_tarball_has_a_program_with_completions_and_manual() -> Result<()> {
+fn tarball_has_completions_and_manual() -> Result<()> {
     let tarball = package("tarball", "tarball")?;
     let directory = tempfile::tempdir()?;
-    said(Command::new("tar").arg("-xzf").arg(&tarball).arg("-C").arg(directory.path()))?;
+    stdout_of(Command::new("tar").arg("-xzf").arg(&tarball).arg("-C").arg(directory.path()))?;
     let root = fs::read_dir(directory.path())?.next().context("it is empty")??.path();
     let mut program = Command::new(root.join("bin/shardloom"));
     clean_environment(&mut program, directory.path());
-    ensure!(said(program.arg("--version"))?.starts_with("shardloom "), "it is another program");
-    // bash itself says what it would complete.
+    ensure!(stdout_of(program.arg("--version"))?.starts_with("shardloom "), "it is another program");
+    // Run the completion in bash itself.
     let script = root.join("share/bash-completion/completions/shardloom");
-    let asks = "source \"$0\"; COMP_WORDS=(shardloom no); COMP_CWORD=1; _shardloom shardloom no; echo ${COMPREPLY[@]}";
-    let completed = said(Command::new("bash").args(["-c", asks]).arg(script))?;
+    let probe = "source \"$0\"; COMP_WORDS=(shardloom no); COMP_CWORD=1; _shardloom shardloom no; echo ${COMPREPLY[@]}";
+    let completed = stdout_of(Command::new("bash").args(["-c", probe]).arg(script))?;
     ensure!(completed.trim() == "node nodes", "bash completes {completed:?}");
     let manual = root.join("share/man/man1/shardloom-node.1.gz");
-    let manual = said(Command::new("gzip").arg("-dc").arg(manual))?;
+    let manual = stdout_of(Command::new("gzip").arg("-dc").arg(manual))?;
     ensure!(manual.contains("SHARDLOOM_DATA"), "the manual names no variables:\n{manual}");
     Ok(())
 }

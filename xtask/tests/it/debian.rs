@@ -1,4 +1,4 @@
-//! The package for Debian, installed in a fresh one whose systemd runs its service.
+//! Installs the Debian package in a fresh system whose systemd runs the service.
 
 use std::fs;
 use std::path::Path;
@@ -8,25 +8,25 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::{artefacts, until};
 
-use crate::made::{package, said, tool};
+use crate::packages::{package, stdout_of, tool};
 
-/// How long things may take on a machine that does much else.
-const SOON: Duration = Duration::from_secs(120);
-/// How long a system may take to start; one that does not cannot be run here.
+/// A timeout that allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The boot timeout. If it expires, this machine is assumed to be unable to run the system.
 const BOOT_MAX: Duration = Duration::from_secs(60);
 
-/// A system that ends with its test.
-struct System {
+/// A containerised Debian system that is killed on drop.
+struct DebianSystem {
     container: Child,
     _directory: tempfile::TempDir,
 }
 
-impl System {
-    /// Starts a copy of a system, on a network of its own.
+impl DebianSystem {
+    /// Boots a copy of a system on a private network.
     fn start(fresh: &Path, package: &Path) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let root = directory.path().join("debian");
-        said(Command::new("cp").arg("-a").arg(fresh).arg(&root))?;
+        stdout_of(Command::new("cp").arg("-a").arg(fresh).arg(&root))?;
         fs::copy(package, root.join("shardloom.deb"))?;
         let mut container = Command::new("systemd-nspawn");
         container.args(["--quiet", "--register=no", "--keep-unit", "--private-network", "--boot"]);
@@ -41,39 +41,39 @@ impl System {
         Ok(system)
     }
 
-    fn first(&self) -> Result<String> {
+    fn init_pid(&self) -> Result<String> {
         let id = self.container.id();
         let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
         Ok(children.split_whitespace().next().context("it has no process")?.to_owned())
     }
 
-    /// Has a shell within it carry out this line, as root.
+    /// Runs a shell command in the system, as root.
     fn run(&self, line: &str) -> Result<String> {
         let mut enter = Command::new("nsenter");
-        enter.args(["--all", "--target", &self.first()?, "--wdns=/", "sh", "-ec", line]).env_clear();
+        enter.args(["--all", "--target", &self.init_pid()?, "--wdns=/", "sh", "-ec", line]).env_clear();
         enter
             .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
             .env("HOME", "/root")
             .env("DEBIAN_FRONTEND", "noninteractive");
-        said(&mut enter)
+        stdout_of(&mut enter)
     }
 }
 
-impl Drop for System {
+impl Drop for DebianSystem {
     fn drop(&mut self) {
-        // With its first process all others end.
-        if let Ok(first) = self.first() {
-            let _ = said(Command::new("kill").args(["-KILL", &first]));
+        // Killing the init process kills all others.
+        if let Ok(first) = self.init_pid() {
+            let _ = stdout_of(Command::new("kill").args(["-KILL", &first]));
         }
         let _ = self.container.wait();
     }
 }
 
 #[test]
-fn a_fresh_debian_runs_the_service_and_keeps_its_data() -> Result<()> {
+fn service_runs_and_keeps_data() -> Result<()> {
     let Some(fresh) = tool("debian") else { return Ok(()) };
     let deb = package("deb", "deb")?;
-    let system = match System::start(&fresh, &deb) {
+    let system = match DebianSystem::start(&fresh, &deb) {
         Ok(system) => system,
         Err(error) => {
             eprintln!("skipped, this machine runs no system in a container: {error:#}");
@@ -82,17 +82,17 @@ fn a_fresh_debian_runs_the_service_and_keeps_its_data() -> Result<()> {
     };
     system.run("dpkg --install /shardloom.deb")?;
     let is_ready = || system.run("shardloom status --wait 1");
-    until("the admin token", SOON, || system.run("test -s /var/lib/shardloom/admin.token"))?;
-    until("a login", SOON, || system.run("shardloom login --token-file /var/lib/shardloom/admin.token"))?;
-    until("a cluster that serves", SOON, is_ready)?;
+    until("the admin token", TIMEOUT, || system.run("test -s /var/lib/shardloom/admin.token"))?;
+    until("a login", TIMEOUT, || system.run("shardloom login --token-file /var/lib/shardloom/admin.token"))?;
+    until("a cluster that serves", TIMEOUT, is_ready)?;
     system.run("shardloom deploy /usr/share/shardloom/accounts.wasm")?;
     let call = |method: &str, body: &str| -> Result<String> {
-        let said = system.run(&format!("shardloom call accounts ada --method {method} --body '{body}'"))?;
-        Ok(said.trim().to_owned())
+        let output = system.run(&format!("shardloom call accounts ada --method {method} --body '{body}'"))?;
+        Ok(output.trim().to_owned())
     };
     ensure!(call("add", "50")? == "50", "the call answers something else");
 
-    // systemd has taken every line of the unit.
+    // systemd must have accepted every line of the unit.
     let complaints =
         system.run("journalctl --boot --unit shardloom --identifier systemd --priority warning --quiet")?;
     ensure!(complaints.trim().is_empty(), "systemd complains: {complaints}");
@@ -101,13 +101,13 @@ fn a_fresh_debian_runs_the_service_and_keeps_its_data() -> Result<()> {
         ensure!(unit.contains(line), "the service has no {line}: {unit}");
     }
 
-    // Installed again, as by an upgrade: the next process goes on with the same data.
+    // Reinstall, as an upgrade would. The new process must use the same data.
     system.run("dpkg --install /shardloom.deb")?;
-    until("the node after the upgrade", SOON, is_ready)?;
+    until("the node after the upgrade", TIMEOUT, is_ready)?;
     ensure!(call("get", "")? == "50", "an upgrade loses data");
     system.run("systemctl stop shardloom")?;
-    let ended = system.run("systemctl show --property Result,ExecMainStatus shardloom")?;
-    ensure!(ended.contains("Result=success") && ended.contains("ExecMainStatus=0"), "{ended}");
+    let status = system.run("systemctl show --property Result,ExecMainStatus shardloom")?;
+    ensure!(status.contains("Result=success") && status.contains("ExecMainStatus=0"), "{status}");
     let log = system.run("journalctl --unit shardloom --output cat")?;
     ensure!(
         log.trim_end().lines().any(|line| line.contains("shutdown complete")),
@@ -126,9 +126,9 @@ fn a_fresh_debian_runs_the_service_and_keeps_its_data() -> Result<()> {
 }
 
 #[test]
-fn every_variable_of_the_service_is_a_flag_of_the_node() -> Result<()> {
-    let help = said(Command::new(artefacts::binary()?).args(["node", "--help"]))?;
-    // However wide its lines are.
+fn service_variables_match_node_flags() -> Result<()> {
+    let help = stdout_of(Command::new(artefacts::binary()?).args(["node", "--help"]))?;
+    // Normalise whitespace, so that line wrapping does not matter.
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
     if !help.contains("[env: SHARDLOOM_FIND") {
         eprintln!("skipped, this binary is older than the settings: its nodes do not find each other");

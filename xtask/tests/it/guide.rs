@@ -1,16 +1,16 @@
-//! What `cargo xtask` says of itself.
+//! Checks the help text of `cargo xtask` against the contributor guide.
 
 use std::process::Command;
 
 #[test]
-fn every_command_stands_in_the_guide_for_contributors() {
+fn guide_lists_every_command() {
     let help = Command::new(env!("CARGO_BIN_EXE_xtask")).arg("--help").output().unwrap();
     let help = String::from_utf8(help.stdout).unwrap();
     let listed = help.split("Commands:").nth(1).unwrap().split("Options:").next().unwrap();
-    // What goes on with a description stands further to the right.
-    let named =
+    // Continuation lines of a description are indented further.
+    let entries =
         listed.lines().filter_map(|line| line.strip_prefix("  ")).filter(|line| !line.starts_with(' '));
-    let commands: Vec<&str> = named.filter_map(|line| line.split_whitespace().next()).collect();
+    let commands: Vec<&str> = entries.filter_map(|line| line.split_whitespace().next()).collect();
     assert!(commands.contains(&"test"), "{help}");
     let guide = include_str!("../../../CONTRIBUTING.md");
     for command in commands.into_iter().filter(|command| *command != "help") {

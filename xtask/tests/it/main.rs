@@ -1,10 +1,10 @@
-//! The program `xtask`: what it says of itself, and its packages, used as somebody would: installed, started,
-//! called, and held against what reads them. These tests also have cargo build the program with all others,
-//! so that nothing has to be compiled for it alone.
+//! Tests of `xtask`: its help text and its packages. The packages are installed, started and called as a user
+//! would, and validated with the tools that consume them. These tests also make cargo build `xtask` with all
+//! other binaries, so that nothing is compiled for it separately.
 
 mod chart;
 mod container;
 mod debian;
 mod guide;
-mod made;
 mod monitoring;
+mod packages;

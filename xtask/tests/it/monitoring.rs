@@ -1,4 +1,4 @@
-//! Dashboard, alert rules and the manual, held against the metrics of a running node.
+//! Checks the monitoring dashboard, alert rules and manual against the metrics of a running node.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,32 +6,32 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use shardloom_harness::cluster::check;
-use shardloom_harness::{Options, artefacts, tool};
+use shardloom_harness::{ClusterOptions, artefacts, tool};
 
-use crate::made::{package, said};
+use crate::packages::{package, stdout_of};
 
-/// The names of metrics in a text.
-fn named(text: &str) -> BTreeSet<String> {
-    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+/// Returns the metric names in a text.
+fn metric_names(text: &str) -> BTreeSet<String> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words.filter(|word| word.starts_with("shardloom_")).map(str::to_owned).collect()
 }
 
 #[test]
-fn dashboard_alerts_and_manual_name_only_what_a_node_counts() {
-    check(Options::of(1), |cluster| {
+fn referenced_metrics_exist() {
+    check(ClusterOptions::new(1), |cluster| {
         cluster.deploy("counter", "c", &[])?;
-        cluster.call(0, "c", "key", "add", b"1")?.good()?;
-        let metrics = cluster.admin(0, "GET", "/metrics").send()?.good()?.text();
+        cluster.call(0, "c", "key", "add", b"1")?.ensure_ok()?;
+        let metrics = cluster.admin(0, "GET", "/metrics").send()?.ensure_ok()?.text();
         let samples = metrics.lines().filter(|line| !line.starts_with('#'));
         let names = samples.filter_map(|line| line.split(['{', ' ']).next());
-        // This one has a series from the first move on, and one node moves nothing.
-        let counted: BTreeSet<String> = names.chain(["shardloom_moves_total"]).map(str::to_owned).collect();
+        // This metric has no series until the first move, and a single node never moves shards.
+        let exported: BTreeSet<String> = names.chain(["shardloom_moves_total"]).map(str::to_owned).collect();
         let alerts = package("monitoring", "monitoring")?;
         let manual = artefacts::workspace().join("docs/reference/metrics.md");
         for path in [alerts.with_file_name("shardloom-dashboard.json"), alerts, manual] {
-            let used = named(&fs::read_to_string(&path)?);
+            let used = metric_names(&fs::read_to_string(&path)?);
             ensure!(used.len() > 5, "{} names few metrics: {used:?}", path.display());
-            let unknown: Vec<&String> = used.difference(&counted).collect();
+            let unknown: Vec<&String> = used.difference(&exported).collect();
             ensure!(unknown.is_empty(), "{}: no node has {unknown:?}", path.display());
         }
         Ok(())
@@ -39,15 +39,15 @@ fn dashboard_alerts_and_manual_name_only_what_a_node_counts() {
 }
 
 #[test]
-fn prometheus_reads_the_alerts_and_raises_them() -> Result<()> {
+fn alert_rules_pass_promtool() -> Result<()> {
     if let Err(error) = tool::run("promtool", &["--version"]) {
         eprintln!("skipped, this machine has no promtool (Debian's prometheus): {error:#}");
         return Ok(());
     }
     let alerts = package("monitoring", "alerts")?;
-    said(Command::new("promtool").args(["check", "rules"]).arg(&alerts))?;
+    stdout_of(Command::new("promtool").args(["check", "rules"]).arg(&alerts))?;
     let cases = alerts.with_file_name("cases.yaml");
     fs::write(&cases, include_str!("alerts.cases.yaml"))?;
-    said(Command::new("promtool").args(["test", "rules"]).arg(&cases))?;
+    stdout_of(Command::new("promtool").args(["test", "rules"]).arg(&cases))?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! A clock to wake by that is exact to some microseconds. The runtime's own counts milliseconds: at ten thousand calls a second, ten
-//! of them would begin at once, and wait for each other.
+//! A timer with microsecond precision. Tokio's timer has millisecond resolution, so at 10,000 calls per
+//! second ten calls would start together and queue behind each other.
 
 use std::fs::File;
 use std::io;
@@ -10,45 +10,40 @@ use rustix::time::{
 };
 use tokio::net::unix::pipe::Receiver;
 
-/// An alarm clock for one sleeper at a time: a timer that is read as a pipe is, which has something in it once the time has come.
+/// A timer for one sleeper at a time. It wraps a timerfd, which is polled like a pipe and becomes readable on
+/// expiry.
 #[derive(Debug)]
 pub(super) struct Alarm {
-    set: File,
-    rung: Receiver,
+    timer: File,
+    expirations: Receiver,
 }
 
 impl Alarm {
-    /// A clock that rings for nobody yet.
-    ///
-    /// # Errors
-    /// If the system has no descriptor left.
+    /// Creates an unarmed timer. Fails if no file descriptor is available.
     pub(super) fn new() -> io::Result<Alarm> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let set = File::from(timerfd_create(TimerfdClockId::Monotonic, flags)?);
-        let rung = Receiver::from_file_unchecked(set.try_clone()?)?;
-        Ok(Alarm { set, rung })
+        let timer = File::from(timerfd_create(TimerfdClockId::Monotonic, flags)?);
+        let expirations = Receiver::from_file_unchecked(timer.try_clone()?)?;
+        Ok(Alarm { timer, expirations })
     }
 
-    /// Sleeps until then; not at all if that is over.
-    ///
-    /// # Errors
-    /// If the system refuses to set the clock.
+    /// Sleeps until `deadline`. Returns immediately if it has passed.
     ///
     /// # Cancel safety
-    /// Dropping the future leaves the clock set; the next sleeper sets it anew.
-    pub(super) async fn sleep_until(&self, then: Instant) -> io::Result<()> {
+    /// Dropping the future leaves the timer armed. The next sleeper rearms it.
+    pub(super) async fn sleep_until(&self, deadline: Instant) -> io::Result<()> {
         loop {
-            let left = then.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Ok(());
             }
             let left = Timespec::try_from(left).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
             let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: left };
-            timerfd_settime(&self.set, TimerfdTimerFlags::empty(), &once)?;
-            self.rung.readable().await?;
-            // It may be the ring of the sleeper before, whose time is over: what counts is the loop's condition. Read until there is
-            // nothing left, or the next sleeper would be woken by this ring.
-            while self.rung.try_read(&mut [0; 8]).is_ok() {}
+            timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
+            self.expirations.readable().await?;
+            // This may be a stale expiration from the previous sleeper, so the loop checks the time again.
+            // Drain the descriptor, or this expiration would wake the next sleeper.
+            while self.expirations.try_read(&mut [0; 8]).is_ok() {}
         }
     }
 }
@@ -60,16 +55,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sleeper_is_not_woken_early_and_a_time_that_is_over_is_not_waited_for() {
+    fn never_wakes_early() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let alarm = Alarm::new().unwrap();
-            let begun = Instant::now();
-            alarm.sleep_until(begun).await.unwrap();
+            let start = Instant::now();
+            alarm.sleep_until(start).await.unwrap();
             for step in 1..=20 {
-                let then = begun + Duration::from_micros(300) * step;
-                alarm.sleep_until(then).await.unwrap();
-                assert!(Instant::now() >= then);
+                let deadline = start + Duration::from_micros(300) * step;
+                alarm.sleep_until(deadline).await.unwrap();
+                assert!(Instant::now() >= deadline);
             }
         });
     }

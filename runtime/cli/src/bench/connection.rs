@@ -1,35 +1,37 @@
-//! One connection that is kept, and as little work for a call as can be: one write, one read, no copy. What is measured is to be the cluster.
+//! A keep-alive connection with minimal work per call: one write, one read and no copying. The benchmark must
+//! measure the cluster, not the client.
 
 use std::io;
 use std::time::{Duration, Instant};
 
-use shardloom_transport::outside::{TlsStream, Trust};
+use shardloom_transport::outbound::{TlsStream, TrustStore};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::answer::{Body, Failure, Head, end_of_chunks, head};
+use super::response::{BodyFraming, CallFailure, ResponseHead, end_of_chunks, parse_head};
 
-/// How long a connection may take to be made, names looked up and TLS included.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// How long a connection is kept with nothing to do: a node closes it after 10 s, and what is sent just then may be lost.
+/// The timeout for connecting, including DNS lookup and the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum idle time before reuse. A node closes idle connections after 10 s, and a request sent at that
+/// moment may be lost.
 const IDLE_MAX: Duration = Duration::from_secs(8);
-/// Bytes of the buffer that most answers fit into.
+/// The initial buffer size, which fits most responses.
 const BUFFER_BYTES: usize = 4 * 1024;
-/// The longest head of an answer.
+/// The maximum size of a response head.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// The longest body that is kept to be read; of a longer one only the end is waited for.
-const KEPT_BYTES_MAX: u64 = 64 * 1024;
-/// The longest body in chunks: a reply of a workload has at most 64 MiB.
-const CHUNKS_BYTES_MAX: usize = 65 << 20;
+/// The largest body that is buffered. Larger bodies are read and discarded.
+const BUFFERED_BYTES_MAX: u64 = 64 * 1024;
+/// The maximum size of a chunked body. A workload's reply is at most 64 MiB.
+const CHUNKED_BYTES_MAX: usize = 65 << 20;
 
 /// A connection to a node.
 pub(super) struct Connection {
     stream: Stream,
     bytes: Vec<u8>,
-    /// How many of the bytes have come.
+    /// The length of the received part of `bytes`.
     filled: usize,
-    used: Instant,
+    last_used: Instant,
 }
 
 enum Stream {
@@ -37,51 +39,46 @@ enum Stream {
     Tls(Box<TlsStream>),
 }
 
-/// Where to connect to.
+/// The address and TLS settings for a connection.
 #[derive(Debug, Clone)]
-pub(super) struct Target {
-    /// Without brackets.
+pub(super) struct ConnectTarget {
+    /// The host, without IPv6 brackets.
     pub(super) host: String,
     pub(super) port: u16,
-    /// Whom to trust, where TLS is wanted.
-    pub(super) trust: Option<Trust>,
+    /// The trust roots, if TLS is used.
+    pub(super) trust: Option<TrustStore>,
 }
 
 impl Connection {
-    /// Connects.
-    ///
-    /// # Errors
-    /// If nobody answers in time. Nothing was sent then.
-    pub(super) async fn open(target: &Target) -> Result<Connection, String> {
+    /// Connects to `target`. On failure, no request has been sent.
+    pub(super) async fn open(target: &ConnectTarget) -> Result<Connection, String> {
         let connect = async {
-            let words = |error: io::Error| error.to_string();
-            let stream = TcpStream::connect((target.host.as_str(), target.port)).await.map_err(words)?;
-            stream.set_nodelay(true).map_err(words)?;
+            let describe = |error: io::Error| error.to_string();
+            let stream = TcpStream::connect((target.host.as_str(), target.port)).await.map_err(describe)?;
+            stream.set_nodelay(true).map_err(describe)?;
             let Some(trust) = &target.trust else { return Ok(Stream::Plain(stream)) };
-            let secured = trust.secure(&target.host, stream).await;
+            let secured = trust.connect(&target.host, stream).await;
             secured.map(|stream| Stream::Tls(Box::new(stream))).map_err(|error| error.to_string())
         };
-        let late = |_| format!("connection timed out after {} s", CONNECT_MAX.as_secs());
-        let stream = timeout(CONNECT_MAX, connect).await.map_err(late)??;
-        Ok(Connection { stream, bytes: vec![0; BUFFER_BYTES], filled: 0, used: Instant::now() })
+        let timed_out = |_| format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs());
+        let stream = timeout(CONNECT_TIMEOUT, connect).await.map_err(timed_out)??;
+        Ok(Connection { stream, bytes: vec![0; BUFFER_BYTES], filled: 0, last_used: Instant::now() })
     }
 
-    /// Whether it can take a request: it has not been idle for too long, and the node has not closed it.
-    pub(super) fn is_fresh(&self, now: Instant) -> bool {
+    /// Returns whether the connection is reusable: it has not been idle too long, and the node has not closed
+    /// it.
+    pub(super) fn is_reusable(&self, now: Instant) -> bool {
         let stream = match &self.stream {
             Stream::Plain(stream) => stream,
             Stream::Tls(stream) => stream.get_ref().0,
         };
-        // What comes without having been asked for is the end, or no answer to anything.
-        let silent = stream.try_read(&mut [0]);
-        now < self.used + IDLE_MAX && silent.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        // If the socket is readable, it was closed or has unsolicited data.
+        let probe = stream.try_read(&mut [0]);
+        now < self.last_used + IDLE_MAX && probe.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// Sends a request and reads the whole answer.
-    ///
-    /// # Errors
-    /// If there is none. The request may have been carried out.
-    pub(super) async fn exchange(&mut self, request: &[u8], head_only: bool) -> Result<Head, String> {
+    /// Sends a request and reads the whole response. On failure, the request may still have been executed.
+    pub(super) async fn exchange(&mut self, request: &[u8], head_only: bool) -> Result<ResponseHead, String> {
         let sent = match &mut self.stream {
             Stream::Plain(stream) => stream.write_all(request).await,
             Stream::Tls(stream) => match stream.write_all(request).await {
@@ -93,29 +90,29 @@ impl Connection {
         self.filled = 0;
         let head = self.read_head(head_only).await?;
         self.read_body(&head).await?;
-        self.used = Instant::now();
+        self.last_used = Instant::now();
         Ok(head)
     }
 
-    /// What the last answer says of its failure.
-    pub(super) fn failure(&self, head: &Head) -> Failure {
-        Failure::of(head, self.bytes.get(head.bytes..self.filled).unwrap_or_default())
+    /// Returns the failure described by the last response.
+    pub(super) fn failure(&self, head: &ResponseHead) -> CallFailure {
+        CallFailure::from_response(head, self.bytes.get(head.bytes..self.filled).unwrap_or_default())
     }
 
-    /// Where the last answer says that the node answers which ran the call.
-    pub(super) fn told_address(&self, head: &Head) -> &str {
+    /// Returns the advertised address of the node that ran the last call.
+    pub(super) fn advertised_address(&self, head: &ResponseHead) -> &str {
         let bytes = self.bytes.get(head.address.clone()).unwrap_or_default();
         std::str::from_utf8(bytes).unwrap_or_default()
     }
 
-    async fn read_head(&mut self, head_only: bool) -> Result<Head, String> {
+    async fn read_head(&mut self, head_only: bool) -> Result<ResponseHead, String> {
         loop {
             self.read().await?;
-            while let Some(head) = head(self.bytes.get(..self.filled).unwrap_or_default(), head_only)? {
+            while let Some(head) = parse_head(self.bytes.get(..self.filled).unwrap_or_default(), head_only)? {
                 if head.status >= 200 {
                     return Ok(head);
                 }
-                // A word in between; the answer itself is still to come.
+                // Skip a 1xx interim response. The final response follows.
                 self.bytes.copy_within(head.bytes..self.filled, 0);
                 self.filled -= head.bytes;
             }
@@ -125,30 +122,30 @@ impl Connection {
         }
     }
 
-    async fn read_body(&mut self, head: &Head) -> Result<(), String> {
-        let here = self.filled - head.bytes;
+    async fn read_body(&mut self, head: &ResponseHead) -> Result<(), String> {
+        let received = self.filled - head.bytes;
         match head.body {
-            Body::Bytes(all) => {
-                let more = || "unexpected data after the response body".to_owned();
-                let mut left = all.checked_sub(here as u64).ok_or_else(more)?;
+            BodyFraming::Length(length) => {
+                let excess_data = || "unexpected data after the response body".to_owned();
+                let mut left = length.checked_sub(received as u64).ok_or_else(excess_data)?;
                 while left > 0 {
-                    if all > KEPT_BYTES_MAX {
+                    if length > BUFFERED_BYTES_MAX {
                         self.filled = head.bytes;
                     }
-                    left = left.checked_sub(self.read().await? as u64).ok_or_else(more)?;
+                    left = left.checked_sub(self.read().await? as u64).ok_or_else(excess_data)?;
                 }
             }
-            Body::Chunks => {
+            BodyFraming::Chunked => {
                 let mut at = head.bytes;
                 while end_of_chunks(self.bytes.get(..self.filled).unwrap_or_default(), &mut at)?.is_none() {
-                    if self.filled > CHUNKS_BYTES_MAX {
+                    if self.filled > CHUNKED_BYTES_MAX {
                         return Err("the chunked response body is too large".into());
                     }
                     self.read().await?;
                 }
             }
-            Body::UntilClosed => loop {
-                if (self.filled - head.bytes) as u64 > KEPT_BYTES_MAX {
+            BodyFraming::UntilClosed => loop {
+                if (self.filled - head.bytes) as u64 > BUFFERED_BYTES_MAX {
                     self.filled = head.bytes;
                 }
                 if self.read_some().await? == 0 {
@@ -159,7 +156,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads what is there, at least something.
+    /// Reads at least one byte.
     async fn read(&mut self) -> Result<usize, String> {
         match self.read_some().await? {
             0 => Err("the connection closed before the response was complete".into()),
@@ -171,10 +168,10 @@ impl Connection {
         if self.filled == self.bytes.len() {
             self.bytes.resize(self.bytes.len() * 2, 0);
         }
-        let room = self.bytes.get_mut(self.filled..).unwrap_or_default();
+        let unfilled = self.bytes.get_mut(self.filled..).unwrap_or_default();
         let read = match &mut self.stream {
-            Stream::Plain(stream) => stream.read(room).await,
-            Stream::Tls(stream) => stream.read(room).await,
+            Stream::Plain(stream) => stream.read(unfilled).await,
+            Stream::Tls(stream) => stream.read(unfilled).await,
         };
         let count = read.map_err(|error| error.to_string())?;
         self.filled += count;
@@ -188,8 +185,10 @@ mod tests {
 
     use super::*;
 
-    /// What a client makes of an answer that comes in pieces, and of a second one on the same connection.
-    fn read(pieces: &'static [&'static [u8]]) -> (Result<Head, String>, Result<Head, String>) {
+    /// Serves a response in pieces, twice on one connection, and returns the client's results.
+    fn read(
+        pieces: &'static [&'static [u8]],
+    ) -> (Result<ResponseHead, String>, Result<ResponseHead, String>) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -205,31 +204,31 @@ mod tests {
                     }
                 }
             };
-            let ask = async {
-                let target = Target { host: "127.0.0.1".into(), port, trust: None };
+            let client = async {
+                let target = ConnectTarget { host: "127.0.0.1".into(), port, trust: None };
                 let mut connection = Connection::open(&target).await.unwrap();
                 let first = connection.exchange(b"ask ", false).await;
-                let fresh = connection.is_fresh(Instant::now());
+                let fresh = connection.is_reusable(Instant::now());
                 assert!(first.is_err() || fresh, "it can take another request");
                 (first, connection.exchange(b"ask ", false).await)
             };
-            tokio::join!(serve, ask).1
+            tokio::join!(serve, client).1
         })
     }
 
     #[test]
-    fn an_answer_in_pieces_is_read_to_its_end_and_leaves_the_connection_clean() {
+    fn reads_fragmented_response() {
         let (first, second) = read(&[
             b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nconte",
             b"nt-length: 3\r\n\r\na",
             b"bc",
         ]);
-        assert_eq!(first.unwrap().body, Body::Bytes(3));
+        assert_eq!(first.unwrap().body, BodyFraming::Length(3));
         assert_eq!(second.unwrap().status, 200);
     }
 
     #[test]
-    fn a_body_longer_than_any_buffer_is_read_over() {
+    fn discards_oversized_body() {
         const PIECE: &[u8] = &[b'x'; 100_000];
         let (first, second) =
             read(&[b"HTTP/1.1 200 OK\r\ncontent-length: 300000\r\n\r\n", PIECE, PIECE, PIECE]);
@@ -237,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn a_body_in_chunks_is_read_to_its_end() {
+    fn reads_chunked_body() {
         let (first, second) =
             read(&[b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3\r", b"\nabc\r\n0\r\n", b"\r\n"]);
-        assert_eq!((first.unwrap().body, second.unwrap().body), (Body::Chunks, Body::Chunks));
+        assert_eq!((first.unwrap().body, second.unwrap().body), (BodyFraming::Chunked, BodyFraming::Chunked));
     }
 
     #[test]
-    fn more_than_an_answer_is_an_error() {
+    fn rejects_trailing_data() {
         let (first, _) = read(&[b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\nabc"]);
         assert!(first.unwrap_err().contains("unexpected data"));
     }

@@ -1,7 +1,8 @@
-//! The clients: each makes one call after the other, as soon as it is free in a closed loop, when the schedule says so in an open one.
+//! The benchmark clients. Each makes one call at a time: back to back in a closed loop, or on schedule in an
+//! open loop.
 //!
-//! All of them run in one thread. A connection is a descriptor and a buffer, so thousands of clients cost little, and what one thread does not get
-//! done shows as its own figure beside the cluster's.
+//! All clients run on one thread. A connection is only a descriptor and a buffer, so thousands of clients are
+//! cheap. The thread's own CPU usage is reported next to the cluster's figures.
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
@@ -13,25 +14,26 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::alarm::Alarm;
-use super::answer::{Failure, Head};
 use super::connection::Connection;
-use super::draw::{Draw, Drawn};
-use super::nodes::Nodes;
-use super::owners::Owners;
-use super::requests::Requests;
+use super::nodes::NodePool;
+use super::owners::OwnerCache;
+use super::requests::RequestTemplates;
+use super::response::{CallFailure, ResponseHead};
+use super::sampler::{CallSampler, SampledCall};
 use super::schedule::Schedule;
-use super::tally::{Ended, Part, Tally};
+use super::stats::{CallRecord, CallStats, LaneStats};
 
-/// How much longer than its time a call is waited for: the node's own word on it comes just after.
-const ANSWER_SLACK: Duration = Duration::from_secs(3);
-/// How late a call of an open loop begins that counts as late.
-const LATE: Duration = Duration::from_millis(1);
-/// How long a client of a closed loop rests when no node can be reached: failures at the speed of the processor say no more.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Extra time to wait beyond a call's timeout, because the node's own timeout error arrives just after it.
+const RESPONSE_GRACE: Duration = Duration::from_secs(3);
+/// The start delay above which an open-loop call counts as late.
+const LATE_THRESHOLD: Duration = Duration::from_millis(1);
+/// The delay in a closed-loop client when no node is reachable. Failing at CPU speed would add no
+/// information.
+const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The choice of node for each call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Through {
+pub(super) enum RoutingMode {
     /// A random node.
     All,
     /// The first node in `--server`.
@@ -40,129 +42,123 @@ pub(super) enum Through {
     Owner,
 }
 
-/// When calls begin.
+/// The rule for starting calls.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Loop {
-    /// So many clients, each without pause.
-    Closed {
-        /// Clients.
-        clients: usize,
-    },
-    /// At a steady rate.
+pub(super) enum LoadModel {
+    /// A fixed number of clients, each calling back to back.
+    Closed { clients: usize },
+    /// A fixed call rate.
     Open {
-        /// Calls a second.
         per_second: f64,
-        /// Calls at once at most.
+        /// The maximum number of calls in flight.
         outstanding: usize,
     },
 }
 
-/// What all clients share.
-pub(super) struct Load {
-    pub(super) requests: Requests,
-    pub(super) nodes: RefCell<Nodes>,
-    pub(super) owners: RefCell<Owners>,
-    pub(super) draw: RefCell<Draw>,
-    /// How long a call may take.
-    pub(super) time: Duration,
-    /// What was seen since somebody looked last.
-    pub(super) recent: RefCell<Part>,
-    /// When no more calls were to begin, if that came before its time.
+/// The state shared by all clients.
+pub(super) struct LoadGenerator {
+    pub(super) requests: RequestTemplates,
+    pub(super) nodes: RefCell<NodePool>,
+    pub(super) owners: RefCell<OwnerCache>,
+    pub(super) sampler: RefCell<CallSampler>,
+    /// The timeout of each call.
+    pub(super) call_timeout: Duration,
+    /// Statistics since the last progress line.
+    pub(super) recent: RefCell<CallStats>,
+    /// The time at which the run was stopped early, if it was.
     pub(super) stopped: Cell<Option<Instant>>,
-    /// Wakes those that wait to begin a call.
+    /// Wakes the clients that are waiting to start a call.
     pub(super) stop: CancellationToken,
-    /// Calls that are under way are given up.
-    pub(super) give_up: CancellationToken,
+    /// Abandons the calls in flight.
+    pub(super) abort: CancellationToken,
 }
 
-/// A stretch of time in which calls are made in one way.
-struct Slice<'a> {
-    through: Through,
+/// A period during which calls use one routing mode.
+struct TimeSlice<'a> {
+    through: RoutingMode,
     end: Instant,
-    /// None in a closed loop.
-    pace: Option<Pace>,
-    tally: &'a RefCell<Tally>,
+    /// `None` in a closed loop.
+    pacer: Option<Pacer>,
+    stats: &'a RefCell<LaneStats>,
 }
 
-/// Whoever is free waits here in line, the first one for the clock.
-struct Pace {
+/// Paces an open loop. Idle clients queue on the mutex, and the first one waits on the timer.
+struct Pacer {
     schedule: Mutex<Schedule>,
     alarm: Alarm,
 }
 
-/// What a call has come to, before it is counted.
-struct Came {
-    outcome: Result<(), Failure>,
-    /// The node that ran it.
+/// The result of a call, before it is recorded.
+struct CallResult {
+    outcome: Result<(), CallFailure>,
+    /// The node that ran the call.
     ran_on: Option<usize>,
-    /// Nothing was sent, since nobody was there.
+    /// Whether the node was unreachable, so that nothing was sent.
     unreachable: bool,
 }
 
-impl Load {
-    /// Makes calls for so long, and waits until the last of them has ended.
-    ///
-    /// # Errors
-    /// If the system gives no clock.
+impl LoadGenerator {
+    /// Makes calls for `duration`, then waits for the last one to finish. Fails if the timer cannot be
+    /// created.
     pub(super) async fn run(
         &self,
-        through: Through,
-        pattern: Loop,
-        time: Duration,
-        tally: &RefCell<Tally>,
+        through: RoutingMode,
+        load_model: LoadModel,
+        duration: Duration,
+        stats: &RefCell<LaneStats>,
     ) -> anyhow::Result<()> {
-        let begin = Instant::now();
-        let (clients, pace) = match pattern {
-            Loop::Closed { clients } => (clients, None),
-            Loop::Open { per_second, outstanding } => {
-                let schedule = Mutex::new(Schedule::new(begin, per_second));
-                (outstanding, Some(Pace { schedule, alarm: Alarm::new()? }))
+        let start = Instant::now();
+        let (clients, pacer) = match load_model {
+            LoadModel::Closed { clients } => (clients, None),
+            LoadModel::Open { per_second, outstanding } => {
+                let schedule = Mutex::new(Schedule::new(start, per_second));
+                (outstanding, Some(Pacer { schedule, alarm: Alarm::new()? }))
             }
         };
-        let slice = Slice { through, end: begin + time, pace, tally };
-        let mut running: FuturesUnordered<_> = (0..clients).map(|_| self.client(&slice)).collect();
-        while let Some(ended) = running.next().await {
-            ended?;
+        let slice = TimeSlice { through, end: start + duration, pacer, stats };
+        let mut running: FuturesUnordered<_> = (0..clients).map(|_| self.run_client(&slice)).collect();
+        while let Some(result) = running.next().await {
+            result?;
         }
         drop(running);
-        let end = self.stopped.get().map_or(slice.end, |stopped| stopped.clamp(begin, slice.end));
-        let mut tally = tally.borrow_mut();
-        tally.time += end - begin;
-        if let Some(pace) = slice.pace {
-            tally.not_started += pace.schedule.into_inner().missed(end);
+        let end = self.stopped.get().map_or(slice.end, |stopped| stopped.clamp(start, slice.end));
+        let mut stats = stats.borrow_mut();
+        stats.duration += end - start;
+        if let Some(pacer) = slice.pacer {
+            stats.not_started += pacer.schedule.into_inner().missed(end);
         }
         Ok(())
     }
 
-    /// No more calls begin.
+    /// Stops starting new calls.
     pub(super) fn stop(&self) {
         self.stopped.set(Some(Instant::now()));
         self.stop.cancel();
     }
 
-    async fn client(&self, slice: &Slice<'_>) -> anyhow::Result<()> {
+    async fn run_client(&self, slice: &TimeSlice<'_>) -> anyhow::Result<()> {
         let mut request = Vec::new();
-        while let Some(due) = self.next(slice).await? {
-            let drawn = self.draw.borrow_mut().call();
-            let begun = Instant::now();
-            let asked = self.choose(slice.through, drawn.key, begun);
-            let came = self.call(asked, drawn, &mut request).await;
-            if came.unreachable && slice.through == Through::Owner {
-                self.owners.borrow_mut().forget(drawn.key);
+        while let Some(due) = self.next_start(slice).await? {
+            let sample = self.sampler.borrow_mut().next_call();
+            let started_at = Instant::now();
+            let target_node = self.choose_node(slice.through, sample.key, started_at);
+            let result = self.call(target_node, sample, &mut request).await;
+            if result.unreachable && slice.through == RoutingMode::Owner {
+                self.owners.borrow_mut().forget(sample.key);
             }
-            let ended = Ended {
-                node: came.ran_on.unwrap_or(asked),
-                method: drawn.method,
-                outcome: came.outcome.map(|()| due.elapsed()),
-                direct: came.ran_on == Some(asked),
-                late: begun.saturating_duration_since(due) > LATE,
+            let record = CallRecord {
+                node: result.ran_on.unwrap_or(target_node),
+                method: sample.method,
+                outcome: result.outcome.map(|()| due.elapsed()),
+                direct: result.ran_on == Some(target_node),
+                late: started_at.saturating_duration_since(due) > LATE_THRESHOLD,
             };
-            self.recent.borrow_mut().note(ended.outcome.as_ref().ok().copied());
-            slice.tally.borrow_mut().note(ended);
-            let nobody = came.unreachable && self.nodes.borrow().all_rest(Instant::now());
-            if nobody && slice.pace.is_none() {
+            self.recent.borrow_mut().record(record.outcome.as_ref().ok().copied());
+            slice.stats.borrow_mut().record(record);
+            let all_unreachable = result.unreachable && self.nodes.borrow().all_in_cooldown(Instant::now());
+            if all_unreachable && slice.pacer.is_none() {
                 tokio::select! {
-                    () = sleep(PAUSE) => {}
+                    () = sleep(UNREACHABLE_BACKOFF) => {}
                     () = self.stop.cancelled() => {}
                 }
             }
@@ -170,95 +166,102 @@ impl Load {
         Ok(())
     }
 
-    /// When the next call is to begin, once it is; none if no more calls are to begin.
-    async fn next(&self, slice: &Slice<'_>) -> anyhow::Result<Option<Instant>> {
-        let Some(pace) = &slice.pace else {
+    /// Waits until the next call is due, and returns its scheduled start. Returns `None` if no more calls
+    /// should start.
+    async fn next_start(&self, slice: &TimeSlice<'_>) -> anyhow::Result<Option<Instant>> {
+        let Some(pacer) = &slice.pacer else {
             let now = Instant::now();
             return Ok((now < slice.end && self.stopped.get().is_none()).then_some(now));
         };
-        let mut schedule = pace.schedule.lock().await;
+        let mut schedule = pacer.schedule.lock().await;
         let due = schedule.due();
         if due >= slice.end || self.stopped.get().is_some() || Instant::now() >= slice.end {
             return Ok(None);
         }
         tokio::select! {
             biased;
-            rung = pace.alarm.sleep_until(due) => rung?,
+            result = pacer.alarm.sleep_until(due) => result?,
             () = self.stop.cancelled() => return Ok(None),
         }
         schedule.advance();
         Ok(Some(due))
     }
 
-    fn choose(&self, through: Through, key: u32, now: Instant) -> usize {
+    fn choose_node(&self, through: RoutingMode, key: u32, now: Instant) -> usize {
         let nodes = self.nodes.borrow();
-        let owner = || self.owners.borrow().of(key).filter(|owner| nodes.is_usable(*owner, now));
+        let owner = || self.owners.borrow().owner(key).filter(|owner| nodes.is_usable(*owner, now));
         let chosen = match through {
-            Through::One => Some(0),
-            Through::Owner => owner(),
-            Through::All => None,
+            RoutingMode::One => Some(0),
+            RoutingMode::Owner => owner(),
+            RoutingMode::All => None,
         };
-        chosen.unwrap_or_else(|| nodes.any(now, |count| self.draw.borrow_mut().one_of(count)))
+        chosen.unwrap_or_else(|| nodes.pick_any(now, |count| self.sampler.borrow_mut().random_index(count)))
     }
 
-    /// Makes one call.
-    async fn call(&self, asked: usize, drawn: Drawn, request: &mut Vec<u8>) -> Came {
+    async fn call(&self, target_node: usize, sample: SampledCall, request: &mut Vec<u8>) -> CallResult {
         let sent = Cell::new(false);
-        let exchange = timeout(self.time + ANSWER_SLACK, self.exchange(asked, drawn, request, &sent));
+        let exchange =
+            timeout(self.call_timeout + RESPONSE_GRACE, self.exchange(target_node, sample, request, &sent));
         let failure = tokio::select! {
             biased;
-            came = exchange => match came {
-                Ok(Ok((connection, head))) => return self.answered(asked, drawn.key, connection, &head),
-                Ok(Err(words)) if sent.get() => Failure::own("connection-lost", "unknown", words),
-                Ok(Err(words)) => Failure::own("unreachable", "no", words),
-                Err(_) if sent.get() => Failure::own("no-answer", "unknown", "the request timed out"),
-                Err(_) => Failure::own("unreachable", "no", "the connection timed out"),
+            result = exchange => match result {
+                Ok(Ok((connection, head))) => return self.handle_response(target_node, sample.key, connection, &head),
+                Ok(Err(message)) if sent.get() => CallFailure::client_side("connection-lost", "unknown", message),
+                Ok(Err(message)) => CallFailure::client_side("unreachable", "no", message),
+                Err(_) if sent.get() => CallFailure::client_side("no-answer", "unknown", "the request timed out"),
+                Err(_) => CallFailure::client_side("unreachable", "no", "the connection timed out"),
             },
-            () = self.give_up.cancelled() => {
+            () = self.abort.cancelled() => {
                 let executed = if sent.get() { "unknown" } else { "no" };
-                Failure::own("given-up", executed, "the benchmark was stopped before the node responded")
+                CallFailure::client_side("given-up", executed, "the benchmark was stopped before the node responded")
             }
         };
         let unreachable = failure.code == "unreachable";
         if unreachable {
-            self.nodes.borrow_mut().unreachable(asked, Instant::now());
+            self.nodes.borrow_mut().mark_unreachable(target_node, Instant::now());
         }
-        Came { outcome: Err(failure), ran_on: None, unreachable }
+        CallResult { outcome: Err(failure), ran_on: None, unreachable }
     }
 
     async fn exchange(
         &self,
-        asked: usize,
-        drawn: Drawn,
+        target_node: usize,
+        sample: SampledCall,
         request: &mut Vec<u8>,
         sent: &Cell<bool>,
-    ) -> Result<(Connection, Head), String> {
-        let kept = self.nodes.borrow_mut().take(asked, Instant::now());
+    ) -> Result<(Connection, ResponseHead), String> {
+        let pooled = self.nodes.borrow_mut().take_connection(target_node, Instant::now());
         let target = {
             let nodes = self.nodes.borrow();
-            self.requests.write(drawn.method, drawn.key, nodes.name(asked).1, request);
-            if kept.is_some() { None } else { nodes.target(asked).cloned() }
+            self.requests.write(sample.method, sample.key, nodes.name(target_node).1, request);
+            if pooled.is_some() { None } else { nodes.target(target_node).cloned() }
         };
-        let mut connection = match (kept, target) {
+        let mut connection = match (pooled, target) {
             (Some(connection), _) => connection,
             (None, Some(target)) => Connection::open(&target).await?,
             (None, None) => return Err("the node does not advertise a usable address".into()),
         };
         sent.set(true);
-        let head = connection.exchange(request, self.requests.head_only(drawn.method)).await?;
+        let head = connection.exchange(request, self.requests.head_only(sample.method)).await?;
         Ok((connection, head))
     }
 
-    fn answered(&self, asked: usize, key: u32, connection: Connection, head: &Head) -> Came {
+    fn handle_response(
+        &self,
+        target_node: usize,
+        key: u32,
+        connection: Connection,
+        head: &ResponseHead,
+    ) -> CallResult {
         let mut nodes = self.nodes.borrow_mut();
-        let ran_on = head.node.and_then(|id| nodes.answered(id, connection.told_address(head)));
+        let ran_on = head.node.and_then(|id| nodes.identify(id, connection.advertised_address(head)));
         if let (Some(node), Some(shard)) = (ran_on, head.shard) {
-            self.owners.borrow_mut().note(key, shard, node);
+            self.owners.borrow_mut().record(key, shard, node);
         }
         let outcome = if head.status < 400 { Ok(()) } else { Err(connection.failure(head)) };
-        if head.stays {
-            nodes.keep(asked, connection);
+        if head.keep_alive {
+            nodes.return_connection(target_node, connection);
         }
-        Came { outcome, ran_on, unreachable: false }
+        CallResult { outcome, ran_on, unreachable: false }
     }
 }

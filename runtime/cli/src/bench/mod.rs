@@ -1,22 +1,26 @@
-//! `shardloom bench`: calls a workload as its users would, and says how long that took and what failed.
+//! `shardloom bench`: load-tests a workload, and reports latencies and failures.
 //!
-//! In reading order: `requests` are the bytes of calls, `draw` picks keys and methods, `schedule` says when calls begin; `known` asks the cluster
-//! who is there; `answer` reads what nodes say, `connection` carries it, `nodes` and `owners` choose whom to ask, `load` runs the clients with `alarm`
-//! for a clock; `tally` counts, `report` shows.
+//! In reading order:
+//!
+//! - `requests` encodes calls, `sampler` picks keys and methods, and `schedule` sets start times.
+//! - `cluster_info` discovers the nodes and shard owners.
+//! - `response` parses responses, `connection` does the I/O, and `nodes` and `owners` choose the target node.
+//! - `load` runs the clients, timed by `alarm`.
+//! - `stats` collects the results, and `report` formats them.
 
 mod alarm;
-mod answer;
+mod cluster_info;
 mod connection;
-mod draw;
-mod known;
 mod load;
 mod nodes;
 mod owners;
 mod report;
 mod requests;
+mod response;
 mod run;
+mod sampler;
 mod schedule;
-mod tally;
+mod stats;
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -24,30 +28,30 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use shardloom_transport::outside::Trust;
+use shardloom_transport::outbound::TrustStore;
 use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
 use super::global::Global;
 use super::output;
 use crate::descriptors;
-use draw::Draw;
-use known::{Kind, Known};
-use load::{Load, Loop, Through};
-use nodes::Nodes;
-use owners::Owners;
-use report::Report;
-use requests::{KEY, Requests, Wanted, Weighted, weighted};
-use run::{Plan, Seen};
-use tally::Part;
+use cluster_info::{ClusterInfo, WorkloadKind};
+use load::{LoadGenerator, LoadModel, RoutingMode};
+use nodes::NodePool;
+use owners::OwnerCache;
+use report::BenchReport;
+use requests::{KEY_PLACEHOLDER, RequestSpec, RequestTemplates, WeightedMethod, parse_weighted_method};
+use run::{RunPlan, RunResults};
+use sampler::CallSampler;
+use stats::CallStats;
 
-/// Clients of a closed loop that was not told how many.
-const CLIENTS: u16 = 16;
-/// Clients at most: each may have a connection to each node.
+/// The default number of clients in a closed loop.
+const DEFAULT_CLIENTS: u16 = 16;
+/// The maximum number of clients. Each may have a connection to every node.
 const CLIENTS_MAX: u16 = 10_000;
-/// Calls a second at most: one thread does not make more.
+/// The maximum number of calls per second. One thread cannot generate more.
 const RATE_MAX: f64 = 1_000_000.0;
-/// Keys at most: what is known of the owner of each takes a few bytes.
+/// The maximum number of keys. Tracking each key's owner takes a few bytes.
 const KEYS_MAX: u32 = 100_000_000;
 
 /// Load-test a workload.
@@ -72,7 +76,7 @@ pub struct Bench {
     /// Workload name.
     workload: String,
     /// Run an open loop at this many calls per second.
-    #[arg(long, value_name = "PER-SECOND", conflicts_with = "clients", value_parser = rate)]
+    #[arg(long, value_name = "PER-SECOND", conflicts_with = "clients", value_parser = parse_rate)]
     rate: Option<f64>,
     /// Run a closed loop with this many clients. Without `--rate`, the default is 16.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(CLIENTS_MAX)))]
@@ -103,8 +107,8 @@ pub struct Bench {
     seed: Option<u64>,
     /// Method to call, with an optional relative weight. With `--path`, this is the HTTP method. Can be
     /// repeated.
-    #[arg(long, value_name = "NAME[:WEIGHT]", value_parser = weighted, help_heading = "Requests")]
-    method: Vec<Weighted>,
+    #[arg(long, value_name = "NAME[:WEIGHT]", value_parser = parse_weighted_method, help_heading = "Requests")]
+    method: Vec<WeightedMethod>,
     /// Request body.
     #[arg(
         long,
@@ -132,7 +136,7 @@ pub struct Bench {
         default_value = "all",
         help_heading = "Requests"
     )]
-    through: Vec<Through>,
+    through: Vec<RoutingMode>,
     /// Timeout for each call, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 10_000, help_heading = "Requests",
           value_parser = clap::value_parser!(u64).range(1..=3_600_000))]
@@ -143,46 +147,47 @@ impl Bench {
     pub(super) fn run(mut self, global: &Global) -> anyhow::Result<()> {
         if self.method.is_empty() {
             let name = if self.path.is_some() { "GET" } else { "" };
-            self.method.push(Weighted { name: name.to_owned(), weight: 1 });
+            self.method.push(WeightedMethod { name: name.to_owned(), weight: 1 });
         }
         let requests = self.requests()?;
         let seed = match self.seed {
             Some(seed) => seed,
             None => u64::from(getrandom::u32().context("cannot generate a random seed; pass --seed")?),
         };
-        let client = global.client_of_named()?;
-        let kind = if self.path.is_some() { Kind::Http } else { Kind::Handler };
-        let known = Known::of(&client, &self.workload, kind)?;
-        if let Some(gap) = &known.gap {
-            output::say(format!("shardloom: {gap}"));
+        let client = global.client_without_fallback()?;
+        let kind = if self.path.is_some() { WorkloadKind::Http } else { WorkloadKind::Handler };
+        let cluster = ClusterInfo::fetch(&client, &self.workload, kind)?;
+        if let Some(warning) = &cluster.warning {
+            output::print_stderr(format!("shardloom: {warning}"));
         }
-        let nodes = Nodes::new(&known.nodes, trust(&client, global)?)?;
-        let owners = self.owners(&known, &nodes, &requests);
-        let load = Load {
+        let nodes = NodePool::new(&cluster.nodes, trust(&client, global)?)?;
+        let owners = self.owners(&cluster, &nodes, &requests);
+        let load = LoadGenerator {
             requests,
             nodes: RefCell::new(nodes),
             owners: RefCell::new(owners),
-            draw: RefCell::new(Draw::new(
+            sampler: RefCell::new(CallSampler::new(
                 seed,
                 self.keys,
                 self.zipf,
                 self.method.iter().map(|method| method.weight),
             )?),
-            time: Duration::from_millis(self.timeout_ms),
-            recent: RefCell::new(Part::default()),
+            call_timeout: Duration::from_millis(self.timeout_ms),
+            recent: RefCell::new(CallStats::default()),
             stopped: Cell::new(None),
             stop: CancellationToken::new(),
-            give_up: CancellationToken::new(),
+            abort: CancellationToken::new(),
         };
-        // A connection is one. Where too few can be had, calls say that they found none.
+        // Each connection needs a file descriptor. If there are too few, calls report connection failures.
         descriptors::raise_limit();
-        let pattern = self.pattern();
-        let plan = Plan { through: &self.through, pattern, seconds: self.seconds, warm_up: self.warm_up };
-        let Seen { lanes, warm_up, busy } = run::run(&load, &plan)?;
+        let load_model = self.load_model();
+        let plan =
+            RunPlan { through: &self.through, load_model, seconds: self.seconds, warm_up: self.warm_up };
+        let RunResults { lanes, warm_up, cpu_usage: busy } = run::run(&load, &plan)?;
         let nodes = load.nodes.into_inner();
-        let report = Report {
+        let report = BenchReport {
             workload: &self.workload,
-            pattern,
+            load_model,
             keys: self.keys,
             zipf: self.zipf,
             seed,
@@ -190,14 +195,14 @@ impl Bench {
             nodes: &nodes,
             lanes: &lanes,
             warm_up: &warm_up,
-            busy,
+            cpu_usage: busy,
             interrupted: load.stopped.get().is_some(),
         };
-        global.output().print(&report.value(), || report.text())?;
-        let failed = lanes.iter().flat_map(|lane| &lane.tally.failures);
+        global.output().print(&report.to_json(), || report.to_text())?;
+        let failed = lanes.iter().flat_map(|lane| &lane.stats.failures);
         let worst = failed.max_by_key(|(_, failures)| failures.calls);
         match worst {
-            Some(((code, _), failures)) if lanes.iter().all(|lane| lane.tally.all.ok == 0) => {
+            Some(((code, _), failures)) if lanes.iter().all(|lane| lane.stats.all.ok == 0) => {
                 let code = crate::terms::bench_failure(code);
                 bail!("no call succeeded; most failed with {code}: {}", failures.detail)
             }
@@ -205,26 +210,26 @@ impl Bench {
         }
     }
 
-    fn pattern(&self) -> Loop {
+    fn load_model(&self) -> LoadModel {
         match self.rate {
-            Some(per_second) => Loop::Open { per_second, outstanding: usize::from(self.outstanding) },
-            None => Loop::Closed { clients: usize::from(self.clients.unwrap_or(CLIENTS)) },
+            Some(per_second) => LoadModel::Open { per_second, outstanding: usize::from(self.outstanding) },
+            None => LoadModel::Closed { clients: usize::from(self.clients.unwrap_or(DEFAULT_CLIENTS)) },
         }
     }
 
-    fn requests(&self) -> anyhow::Result<Requests> {
+    fn requests(&self) -> anyhow::Result<RequestTemplates> {
         let body = match &self.body_file {
             Some(path) => std::fs::read(path).with_context(|| path.display().to_string())?,
             None => self.body.clone().into_bytes(),
         };
-        let has_key = |text: &String| text.contains(KEY);
+        let has_key = |text: &String| text.contains(KEY_PLACEHOLDER);
         let keyed = self.path.as_ref().is_none_or(has_key) || self.header.iter().any(has_key);
         ensure!(
             keyed || self.keys == 1,
-            "neither --path nor --header contains {KEY}, so all calls would be identical; add it where \
+            "neither --path nor --header contains {KEY_PLACEHOLDER}, so all calls would be identical; add it where \
              the workload reads its key, or pass --keys 1"
         );
-        Requests::new(&Wanted {
+        RequestTemplates::new(&RequestSpec {
             workload: &self.workload,
             path: self.path.as_deref(),
             methods: &self.method,
@@ -235,40 +240,41 @@ impl Bench {
         })
     }
 
-    /// What is known of owners beforehand; nothing where nobody asks for them.
-    fn owners(&self, known: &Known, nodes: &Nodes, requests: &Requests) -> Owners {
-        if !self.through.contains(&Through::Owner) {
-            return Owners::default();
+    /// Returns the initially known owners. Empty unless `--through owner` is used.
+    fn owners(&self, cluster: &ClusterInfo, nodes: &NodePool, requests: &RequestTemplates) -> OwnerCache {
+        if !self.through.contains(&RoutingMode::Owner) {
+            return OwnerCache::default();
         }
-        let mut owners = Owners::new(self.keys);
-        if let Some(count) = known.shard_count {
-            owners.assume(count, |key| requests.key(key));
+        let mut owners = OwnerCache::new(self.keys);
+        if let Some(count) = cluster.shard_count {
+            owners.assume_builtin_shards(count, |key| requests.key(key));
         }
-        for (shard, id) in &known.owners {
-            if let Some(node) = nodes.of_id(*id) {
-                owners.note_owner(*shard, node);
+        for (shard, id) in &cluster.owners {
+            if let Some(node) = nodes.index_of(*id) {
+                owners.set_owner(*shard, node);
             }
         }
         owners
     }
 }
 
-/// Whom to trust, where the first server is one of https.
-fn trust(client: &Client, global: &Global) -> anyhow::Result<Option<Trust>> {
+/// Returns the TLS trust roots, if the first server uses HTTPS.
+fn trust(client: &Client, global: &Global) -> anyhow::Result<Option<TrustStore>> {
     if !client.servers().first().is_some_and(|server| server.starts_with("https:")) {
         return Ok(None);
     }
     let trust = match &global.ca_cert {
         Some(path) => {
             let pem = std::fs::read(path).with_context(|| path.display().to_string())?;
-            Trust::in_pem(&pem).with_context(|| format!("{} contains no certificate", path.display()))?
+            TrustStore::from_pem(&pem)
+                .with_context(|| format!("{} contains no certificate", path.display()))?
         }
-        None => Trust::of_system()?,
+        None => TrustStore::system()?,
     };
     Ok(Some(trust))
 }
 
-fn rate(text: &str) -> Result<f64, String> {
+fn parse_rate(text: &str) -> Result<f64, String> {
     let rate: f64 = text.parse().map_err(|_| "expected a number of calls per second".to_owned())?;
     if rate > 0.0 && rate <= RATE_MAX {
         return Ok(rate);
@@ -283,36 +289,36 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestArgs {
         #[command(flatten)]
         bench: Bench,
     }
 
-    fn parsed(line: &str) -> Result<Bench, clap::Error> {
-        Line::try_parse_from(format!("bench {line}").split(' ')).map(|line| line.bench)
+    fn parse_args(line: &str) -> Result<Bench, clap::Error> {
+        TestArgs::try_parse_from(format!("bench {line}").split(' ')).map(|line| line.bench)
     }
 
     #[test]
-    fn a_loop_is_closed_unless_there_is_a_rate() {
-        let pattern = |line| parsed(line).map(|bench| bench.pattern()).ok();
-        assert_eq!(pattern("w"), Some(Loop::Closed { clients: 16 }));
-        assert_eq!(pattern("w --clients 3"), Some(Loop::Closed { clients: 3 }));
-        assert_eq!(pattern("w --rate 0.5"), Some(Loop::Open { per_second: 0.5, outstanding: 512 }));
+    fn closed_loop_unless_rate_given() {
+        let pattern = |line| parse_args(line).map(|bench| bench.load_model()).ok();
+        assert_eq!(pattern("w"), Some(LoadModel::Closed { clients: 16 }));
+        assert_eq!(pattern("w --clients 3"), Some(LoadModel::Closed { clients: 3 }));
+        assert_eq!(pattern("w --rate 0.5"), Some(LoadModel::Open { per_second: 0.5, outstanding: 512 }));
         assert_eq!(pattern("w --rate 5 --clients 3"), None);
         assert_eq!(pattern("w --rate 0"), None);
         assert_eq!(pattern("w --clients 0"), None);
     }
 
     #[test]
-    fn ways_may_take_turns() {
-        let through = parsed("w --through all,owner --through one").map(|bench| bench.through).ok();
-        assert_eq!(through, Some(vec![Through::All, Through::Owner, Through::One]));
-        assert!(parsed("w --through nobody").is_err());
+    fn parses_multiple_routing_modes() {
+        let through = parse_args("w --through all,owner --through one").map(|bench| bench.through).ok();
+        assert_eq!(through, Some(vec![RoutingMode::All, RoutingMode::Owner, RoutingMode::One]));
+        assert!(parse_args("w --through nobody").is_err());
     }
 
     #[test]
-    fn a_path_without_a_key_is_refused_unless_there_is_but_one() {
-        let requests = |line| parsed(line).ok().and_then(|bench| bench.requests().ok()).is_some();
+    fn keyless_path_requires_single_key() {
+        let requests = |line| parse_args(line).ok().and_then(|bench| bench.requests().ok()).is_some();
         assert!(!requests("w --path /x"));
         assert!(requests("w --path /x --keys 1"));
         assert!(requests("w --path /x --header a:{key}"));

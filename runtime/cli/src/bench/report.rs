@@ -1,51 +1,50 @@
-//! What a run has come to: as JSON for programs, as tables and a histogram for people.
+//! Formats the results of a run as JSON, or as tables and a histogram.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use super::load::{Loop, Through};
-use super::nodes::Nodes;
-use super::requests::Weighted;
-use super::tally::{Part, Tally};
+use super::load::{LoadModel, RoutingMode};
+use super::nodes::NodePool;
+use super::requests::WeightedMethod;
+use super::stats::{CallStats, LaneStats};
 use crate::table::{Align, Table};
 
-/// Quantiles that are told, and their names.
+/// The reported quantiles, with their names.
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p999", 0.999)];
-/// The longest bar of a histogram, in letters.
+/// The maximum width of a histogram bar, in characters.
 const BAR_MAX: u64 = 40;
-/// From this share of its one thread on, what the generator measures may be itself.
-const BUSY: f64 = 0.8;
+/// The CPU usage of the generator's single thread above which the results may reflect the generator itself.
+const SATURATION_THRESHOLD: f64 = 0.8;
 
-/// One way of calling, and what was seen of it.
-pub(super) struct Lane {
-    pub(super) through: Through,
-    pub(super) tally: Tally,
+/// A routing mode and its statistics.
+pub(super) struct LaneResult {
+    pub(super) through: RoutingMode,
+    pub(super) stats: LaneStats,
 }
 
-/// A whole run.
-pub(super) struct Report<'a> {
+/// The results of a whole run.
+pub(super) struct BenchReport<'a> {
     pub(super) workload: &'a str,
-    pub(super) pattern: Loop,
+    pub(super) load_model: LoadModel,
     pub(super) keys: u32,
     pub(super) zipf: Option<f64>,
     pub(super) seed: u64,
-    pub(super) methods: &'a [Weighted],
-    pub(super) nodes: &'a Nodes,
-    pub(super) lanes: &'a [Lane],
-    pub(super) warm_up: &'a Part,
-    /// Processor time of this process while it measured, for each second of it.
-    pub(super) busy: f64,
+    pub(super) methods: &'a [WeightedMethod],
+    pub(super) nodes: &'a NodePool,
+    pub(super) lanes: &'a [LaneResult],
+    pub(super) warm_up: &'a CallStats,
+    /// This process's CPU time per second of measurement.
+    pub(super) cpu_usage: f64,
     pub(super) interrupted: bool,
 }
 
-impl Report<'_> {
-    /// For programs.
-    pub(super) fn value(&self) -> Value {
-        let (clients, per_second, outstanding) = match self.pattern {
-            Loop::Closed { clients } => (Some(clients), None, None),
-            Loop::Open { per_second, outstanding } => (None, Some(per_second), Some(outstanding)),
+impl BenchReport<'_> {
+    pub(super) fn to_json(&self) -> Value {
+        let (clients, per_second, outstanding) = match self.load_model {
+            LoadModel::Closed { clients } => (Some(clients), None, None),
+            LoadModel::Open { per_second, outstanding } => (None, Some(per_second), Some(outstanding)),
         };
         json!({
             "workload": self.workload,
@@ -53,47 +52,46 @@ impl Report<'_> {
             "clients": clients, "rate": per_second, "outstanding_max": outstanding,
             "keys": self.keys, "zipf": self.zipf, "seed": self.seed,
             "interrupted": self.interrupted,
-            "generator_busy": rounded(self.busy),
+            "generator_busy": rounded(self.cpu_usage),
             "warm_up": { "ok": self.warm_up.ok, "failed": self.warm_up.failed },
-            "lanes": self.lanes.iter().map(|lane| self.lane(lane)).collect::<Vec<_>>(),
+            "lanes": self.lanes.iter().map(|lane| self.lane_json(lane)).collect::<Vec<_>>(),
         })
     }
 
-    fn lane(&self, Lane { through, tally }: &Lane) -> Value {
-        let nodes = seen(&tally.nodes).map(|(number, part)| {
+    fn lane_json(&self, LaneResult { through, stats }: &LaneResult) -> Value {
+        let nodes = non_empty(&stats.nodes).map(|(number, call_stats)| {
             let (id, http) = self.nodes.name(number);
-            json!({ "node": id, "http": http, "ok": part.ok, "failed": part.failed,
-                    "latency_us": latencies(&part.latencies) })
+            json!({ "node": id, "http": http, "ok": call_stats.ok, "failed": call_stats.failed,
+                    "latency_us": latencies(&call_stats.latencies) })
         });
-        let methods = seen(&tally.methods).filter_map(|(number, part)| {
+        let methods = non_empty(&stats.methods).filter_map(|(number, call_stats)| {
             let method = self.methods.get(number)?;
             Some(
-                json!({ "method": method.name, "weight": method.weight, "ok": part.ok, "failed": part.failed,
-                         "latency_us": latencies(&part.latencies) }),
+                json!({ "method": method.name, "weight": method.weight, "ok": call_stats.ok, "failed": call_stats.failed,
+                         "latency_us": latencies(&call_stats.latencies) }),
             )
         });
-        let failures = tally.failures.iter().map(|((code, executed), failures)| {
+        let failures = stats.failures.iter().map(|((code, executed), failures)| {
             json!({ "code": code, "executed": executed, "calls": failures.calls, "detail": failures.detail })
         });
-        let steps = steps(&tally.all.latencies);
-        let histogram = steps.iter().map(|(upto, calls)| json!({ "upto_us": upto, "calls": calls }));
+        let buckets = latency_buckets(&stats.all.latencies);
+        let histogram = buckets.iter().map(|(upto, calls)| json!({ "upto_us": upto, "calls": calls }));
         json!({
-            "through": name(*through), "seconds": rounded(tally.time.as_secs_f64()),
-            "ok": tally.all.ok, "failed": tally.all.failed, "per_second": rounded(tally.per_second()),
-            "direct": tally.direct, "late": tally.late, "not_started": tally.not_started,
-            "latency_us": latencies(&tally.all.latencies),
+            "through": mode_name(*through), "seconds": rounded(stats.duration.as_secs_f64()),
+            "ok": stats.all.ok, "failed": stats.all.failed, "per_second": rounded(stats.per_second()),
+            "direct": stats.direct, "late": stats.late, "not_started": stats.not_started,
+            "latency_us": latencies(&stats.all.latencies),
             "nodes": nodes.collect::<Vec<_>>(), "methods": methods.collect::<Vec<_>>(),
             "failures": failures.collect::<Vec<_>>(), "histogram": histogram.collect::<Vec<_>>(),
         })
     }
 
-    /// For people.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn to_text(&self) -> String {
         let mut text = self.title();
         let mut table = Table::new(&columns("THROUGH", "OK/S"));
-        for Lane { through, tally } in self.lanes {
-            let per_second = format!("{:.1}", tally.per_second());
-            table.row(cells(name(*through).to_owned(), &tally.all, per_second));
+        for LaneResult { through, stats } in self.lanes {
+            let per_second = format!("{:.1}", stats.per_second());
+            table.row(cells(mode_name(*through).to_owned(), &stats.all, per_second));
         }
         text.push_str(&table.to_string());
         for lane in self.lanes {
@@ -106,53 +104,53 @@ impl Report<'_> {
     }
 
     fn title(&self) -> String {
-        let pattern = match self.pattern {
-            Loop::Closed { clients } => format!("closed loop, {clients} client(s)"),
-            Loop::Open { per_second, outstanding } => {
+        let pattern = match self.load_model {
+            LoadModel::Closed { clients } => format!("closed loop, {clients} client(s)"),
+            LoadModel::Open { per_second, outstanding } => {
                 format!("open loop, {per_second} calls/s, at most {outstanding} in flight")
             }
         };
-        let spread = self.zipf.map_or("uniform".to_owned(), |exponent| format!("zipf {exponent}"));
+        let distribution = self.zipf.map_or("uniform".to_owned(), |exponent| format!("zipf {exponent}"));
         let ended = if self.interrupted { "; interrupted" } else { "" };
         format!(
-            "{}: {pattern}; {} key(s), {spread}, seed {}; load generator used {:.0} % of one core{ended}\n\n",
+            "{}: {pattern}; {} key(s), {distribution}, seed {}; load generator used {:.0} % of one core{ended}\n\n",
             self.workload,
             self.keys,
             self.seed,
-            self.busy * 100.0
+            self.cpu_usage * 100.0
         )
     }
 
-    fn details(&self, Lane { through, tally }: &Lane) -> String {
-        let through = name(*through);
+    fn details(&self, LaneResult { through, stats }: &LaneResult) -> String {
+        let through = mode_name(*through);
         let share = |calls: u64, all: u64| format!("{:.1} %", 100.0 * calls as f64 / all.max(1) as f64);
-        let answered: u64 = tally.all.ok + tally.all.failed;
+        let answered: u64 = stats.all.ok + stats.all.failed;
         let mut text = format!(
             "\nthrough {through}, by responding node; {} ran without forwarding\n",
-            share(tally.direct, answered)
+            share(stats.direct, answered)
         );
         let mut table = Table::new(&columns("NODE", "HTTP"));
-        for (number, part) in seen(&tally.nodes) {
+        for (number, call_stats) in non_empty(&stats.nodes) {
             let (id, http) = self.nodes.name(number);
-            table.row(cells(id.map(|id| id.to_string()).unwrap_or_default(), part, http.to_owned()));
+            table.row(cells(id.map(|id| id.to_string()).unwrap_or_default(), call_stats, http.to_owned()));
         }
         text.push_str(&table.to_string());
-        if tally.methods.len() > 1 {
+        if stats.methods.len() > 1 {
             text.push_str(&format!("\nthrough {through}, by method\n"));
             let mut table = Table::new(&columns("METHOD", "WEIGHT"));
-            for (number, part) in seen(&tally.methods) {
+            for (number, call_stats) in non_empty(&stats.methods) {
                 if let Some(method) = self.methods.get(number) {
-                    table.row(cells(method.name.clone(), part, method.weight.to_string()));
+                    table.row(cells(method.name.clone(), call_stats, method.weight.to_string()));
                 }
             }
             text.push_str(&table.to_string());
         }
-        if !tally.failures.is_empty() {
+        if !stats.failures.is_empty() {
             text.push_str(&format!("\nthrough {through}, failed calls\n"));
             let left = |name| (name, Align::Left);
             let columns = [left("CODE"), left("EXECUTED"), ("CALLS", Align::Right), left("EXAMPLE")];
             let mut table = Table::new(&columns);
-            for ((code, executed), failures) in &tally.failures {
+            for ((code, executed), failures) in &stats.failures {
                 let calls = failures.calls.to_string();
                 table.row([
                     crate::terms::bench_failure(code).to_owned(),
@@ -163,35 +161,35 @@ impl Report<'_> {
             }
             text.push_str(&table.to_string());
         }
-        if tally.all.ok > 0 {
+        if stats.all.ok > 0 {
             text.push_str(&format!("\nthrough {through}, latency of successful calls\n"));
-            text.push_str(&histogram(&tally.all.latencies));
+            text.push_str(&format_histogram(&stats.all.latencies));
         }
         text
     }
 
-    /// What makes the figures say less than they seem to.
+    /// Returns warnings about conditions that make the results misleading.
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for Lane { through, tally } in self.lanes {
-            let through = name(*through);
-            if tally.not_started > 0 {
+        for LaneResult { through, stats } in self.lanes {
+            let through = mode_name(*through);
+            if stats.not_started > 0 {
                 warnings.push(format!(
                     "through {through}: {} calls did not start because the --outstanding limit was \
                      reached; the cluster cannot sustain this rate, so a longer run would show higher \
                      latencies",
-                    tally.not_started
+                    stats.not_started
                 ));
             }
-            if tally.late > 0 {
+            if stats.late > 0 {
                 warnings.push(format!(
                     "through {through}: {} calls started more than 1 ms late; their latency includes \
                      the delay",
-                    tally.late
+                    stats.late
                 ));
             }
         }
-        if self.busy > BUSY {
+        if self.cpu_usage > SATURATION_THRESHOLD {
             warnings.push(
                 "the single-threaded load generator was nearly saturated and may be the bottleneck; run \
                  it on several machines"
@@ -202,8 +200,8 @@ impl Report<'_> {
     }
 }
 
-/// A line on the last second.
-pub(super) fn progress(second: u64, phase: &str, recent: &Part) -> String {
+/// Formats the progress line for the last second.
+pub(super) fn format_progress(second: u64, phase: &str, recent: &CallStats) -> String {
     let ms = |share| ms(recent.latencies.value_at_quantile(share));
     format!(
         "{second:>4} s  {phase:<16} {:>8} ok {:>6} failed   p50 {:>8} ms   p99 {:>8} ms",
@@ -214,20 +212,19 @@ pub(super) fn progress(second: u64, phase: &str, recent: &Part) -> String {
     )
 }
 
-/// The name of a way of calling.
-pub(super) fn name(through: Through) -> &'static str {
+pub(super) fn mode_name(through: RoutingMode) -> &'static str {
     match through {
-        Through::All => "all",
-        Through::One => "one",
-        Through::Owner => "owner",
+        RoutingMode::All => "all",
+        RoutingMode::One => "one",
+        RoutingMode::Owner => "owner",
     }
 }
 
-fn seen(parts: &[Part]) -> impl Iterator<Item = (usize, &Part)> {
-    parts.iter().enumerate().filter(|(_, part)| part.ok + part.failed > 0)
+fn non_empty(parts: &[CallStats]) -> impl Iterator<Item = (usize, &CallStats)> {
+    parts.iter().enumerate().filter(|(_, call_stats)| call_stats.ok + call_stats.failed > 0)
 }
 
-/// Numbers of a report have three digits behind the point: more would not be true.
+/// Rounds to three decimal places, since more would be false precision.
 fn rounded(number: f64) -> f64 {
     (number * 1_000.0).round() / 1_000.0
 }
@@ -259,10 +256,15 @@ fn columns(first: &'static str, second: &'static str) -> [(&'static str, Align);
     ]
 }
 
-fn cells(first: String, part: &Part, second: String) -> [String; 9] {
-    let of = |us: u64| if part.latencies.is_empty() { String::new() } else { ms(us) };
-    let [p50, p90, p99, p999] = QUANTILES.map(|(_, share)| of(part.latencies.value_at_quantile(share)));
-    let (ok, failed, max) = (part.ok.to_string(), part.failed.to_string(), of(part.latencies.max()));
+fn cells(first: String, call_stats: &CallStats, second: String) -> [String; 9] {
+    let format_latency = |us: u64| if call_stats.latencies.is_empty() { String::new() } else { ms(us) };
+    let [p50, p90, p99, p999] =
+        QUANTILES.map(|(_, share)| format_latency(call_stats.latencies.value_at_quantile(share)));
+    let (ok, failed, max) = (
+        call_stats.ok.to_string(),
+        call_stats.failed.to_string(),
+        format_latency(call_stats.latencies.max()),
+    );
     [first, second, ok, failed, p50, p90, p99, p999, max]
 }
 
@@ -270,37 +272,38 @@ fn ms(us: u64) -> String {
     format!("{:.2}", Duration::from_micros(us).as_secs_f64() * 1_000.0)
 }
 
-/// How many latencies lie up to each of 1, 2, 5, 10, 20, 50 and so on, from the first step that has any to the last.
-fn steps(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
-    let mut steps: Vec<(u64, u64)> = (0..)
+/// Groups latencies into buckets with upper bounds 1, 2, 5, 10, 20, 50 and so on. Trims empty buckets from
+/// both ends.
+fn latency_buckets(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
+    let mut buckets: Vec<(u64, u64)> = (0..)
         .map(|number: u32| [1, 2, 5][number as usize % 3] * 10_u64.pow(number / 3))
         .take_while(|upto| *upto / 5 < histogram.high())
         .map(|upto| (upto, 0))
         .collect();
     for value in histogram.iter_recorded() {
-        let at = steps.partition_point(|(upto, _)| *upto < value.value_iterated_to());
-        let at = at.min(steps.len().saturating_sub(1));
-        if let Some((_, calls)) = steps.get_mut(at) {
+        let at = buckets.partition_point(|(upto, _)| *upto < value.value_iterated_to());
+        let at = at.min(buckets.len().saturating_sub(1));
+        if let Some((_, calls)) = buckets.get_mut(at) {
             *calls += value.count_since_last_iteration();
         }
     }
     let any = |(_, calls): &(u64, u64)| *calls > 0;
-    let first = steps.iter().position(any).unwrap_or_default();
-    let last = steps.iter().rposition(any).map_or(first, |last| last + 1);
-    steps.get(first..last).unwrap_or_default().to_vec()
+    let first = buckets.iter().position(any).unwrap_or_default();
+    let last = buckets.iter().rposition(any).map_or(first, |last| last + 1);
+    buckets.get(first..last).unwrap_or_default().to_vec()
 }
 
-/// Bars, one a step.
-fn histogram(latencies: &Histogram<u64>) -> String {
-    let steps = steps(latencies);
-    let most = steps.iter().map(|(_, calls)| *calls).max().unwrap_or_default().max(1);
+/// Formats a histogram with one bar per bucket.
+fn format_histogram(latencies: &Histogram<u64>) -> String {
+    let buckets = latency_buckets(latencies);
+    let max_calls = buckets.iter().map(|(_, calls)| *calls).max().unwrap_or_default().max(1);
     let all = latencies.len().max(1) as f64;
     let mut text = String::new();
     let mut sum = 0;
-    for (upto, calls) in steps {
+    for (upto, calls) in buckets {
         sum += calls;
-        // What is there at all has a bar.
-        let length = (calls * BAR_MAX / most).max(u64::from(calls > 0));
+        // Every non-empty bucket gets a visible bar.
+        let length = (calls * BAR_MAX / max_calls).max(u64::from(calls > 0));
         let bar: String = (0..length).map(|_| '#').collect();
         let (share, sum) = (100.0 * calls as f64 / all, 100.0 * sum as f64 / all);
         text.push_str(&format!(
@@ -314,52 +317,60 @@ fn histogram(latencies: &Histogram<u64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::answer::Failure;
-    use crate::bench::tally::Ended;
+    use crate::bench::response::CallFailure;
+    use crate::bench::stats::CallRecord;
 
-    fn part(us: &[u64]) -> Part {
-        let mut part = Part::default();
-        us.iter().for_each(|us| part.note(Some(Duration::from_micros(*us))));
-        part
+    fn stats_from(us: &[u64]) -> CallStats {
+        let mut call_stats = CallStats::default();
+        us.iter().for_each(|us| call_stats.record(Some(Duration::from_micros(*us))));
+        call_stats
     }
 
-    fn reported<T>(lanes: &[Lane], look: impl FnOnce(&Report<'_>) -> T) -> T {
-        let nodes = Nodes::new(&[(None, "127.0.0.1:1".into()), (None, "127.0.0.1:2".into())], None).unwrap();
-        let methods = ["add", "get"].map(|name| Weighted { name: name.into(), weight: 1 });
-        look(&Report {
+    fn with_report<T>(lanes: &[LaneResult], inspect: impl FnOnce(&BenchReport<'_>) -> T) -> T {
+        let nodes =
+            NodePool::new(&[(None, "127.0.0.1:1".into()), (None, "127.0.0.1:2".into())], None).unwrap();
+        let methods = ["add", "get"].map(|name| WeightedMethod { name: name.into(), weight: 1 });
+        inspect(&BenchReport {
             workload: "counter",
-            pattern: Loop::Open { per_second: 500.0, outstanding: 64 },
+            load_model: LoadModel::Open { per_second: 500.0, outstanding: 64 },
             keys: 10,
             zipf: None,
             seed: 7,
             methods: &methods,
             nodes: &nodes,
             lanes,
-            warm_up: &Part::default(),
-            busy: 0.1,
+            warm_up: &CallStats::default(),
+            cpu_usage: 0.1,
             interrupted: false,
         })
     }
 
-    fn lane() -> Lane {
-        let mut tally = Tally { time: Duration::from_secs(2), not_started: 5, ..Tally::default() };
+    fn lane() -> LaneResult {
+        let mut stats =
+            LaneStats { duration: Duration::from_secs(2), not_started: 5, ..LaneStats::default() };
         for (number, us) in [900, 1_500, 1_600, 70_000].into_iter().enumerate() {
             let outcome = Ok(Duration::from_micros(us));
-            tally.note(Ended { node: 1, method: number % 2, outcome, direct: number == 0, late: false });
+            stats.record(CallRecord {
+                node: 1,
+                method: number % 2,
+                outcome,
+                direct: number == 0,
+                late: false,
+            });
         }
-        let outcome = Err(Failure::own("overloaded", "no", "later"));
-        tally.note(Ended { node: 0, method: 0, outcome, direct: false, late: true });
-        Lane { through: Through::Owner, tally }
+        let outcome = Err(CallFailure::client_side("overloaded", "no", "later"));
+        stats.record(CallRecord { node: 0, method: 0, outcome, direct: false, late: true });
+        LaneResult { through: RoutingMode::Owner, stats }
     }
 
     #[test]
-    fn a_histogram_counts_each_latency_once_and_has_no_empty_ends() {
-        let part = part(&[900, 1_000, 1_001, 1_500, 2_000, 70_000]);
+    fn histogram_counts_once_and_trims_ends() {
+        let call_stats = stats_from(&[900, 1_000, 1_001, 1_500, 2_000, 70_000]);
         assert_eq!(
-            steps(&part.latencies),
+            latency_buckets(&call_stats.latencies),
             [(1_000, 2), (2_000, 3), (5_000, 0), (10_000, 0), (20_000, 0), (50_000, 0), (100_000, 1)]
         );
-        let text = histogram(&part.latencies);
+        let text = format_histogram(&call_stats.latencies);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 7);
         assert!(lines[1].contains(&"#".repeat(40)) && lines[1].contains("50.00 %"), "{text}");
@@ -367,19 +378,19 @@ mod tests {
             !lines[2].contains('#') && lines[6].contains('#') && lines[6].ends_with("100.00 %"),
             "{text}"
         );
-        assert_eq!(histogram(&Part::default().latencies), "");
+        assert_eq!(format_histogram(&CallStats::default().latencies), "");
     }
 
     #[test]
-    fn the_longest_latency_has_a_step() {
-        let mut part = Part::default();
-        part.note(Some(Duration::MAX));
-        assert_eq!(steps(&part.latencies).iter().map(|(_, calls)| calls).sum::<u64>(), 1);
+    fn maximum_latency_has_bucket() {
+        let mut call_stats = CallStats::default();
+        call_stats.record(Some(Duration::MAX));
+        assert_eq!(latency_buckets(&call_stats.latencies).iter().map(|(_, calls)| calls).sum::<u64>(), 1);
     }
 
     #[test]
-    fn programs_are_told_every_call() {
-        let value = reported(&[lane()], |report| report.value());
+    fn json_accounts_for_every_call() {
+        let value = with_report(&[lane()], |report| report.to_json());
         assert_eq!(
             (&value["loop"], &value["rate"], &value["clients"]),
             (&"open".into(), &500.0.into(), &Value::Null)
@@ -401,9 +412,9 @@ mod tests {
     }
 
     #[test]
-    fn people_are_told_what_failed_and_what_did_not_begin() {
-        let text = reported(&[lane()], |report| report.text());
-        for words in [
+    fn text_reports_failed_and_missed_calls() {
+        let text = with_report(&[lane()], |report| report.to_text());
+        for expected in [
             "OK/S",
             "127.0.0.1:2",
             "overloaded",
@@ -413,7 +424,7 @@ mod tests {
             "1 ms late",
             "seed 7",
         ] {
-            assert!(text.contains(words), "{words} is not in\n{text}");
+            assert!(text.contains(expected), "{expected} is not in\n{text}");
         }
     }
 }

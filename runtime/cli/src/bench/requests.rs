@@ -1,182 +1,175 @@
-//! The bytes of calls. What is the same in all calls of a method is put together once; a call adds its key and its node.
+//! Encodes requests. The parts common to all calls of a method are built once, and each call adds its key and
+//! node.
 
 use std::io::Write;
 
 use anyhow::{Context, bail, ensure};
 use ureq::http::{HeaderName, HeaderValue, Method, Uri};
 
-use shardloom_api::endpoint::segment;
+use shardloom_api::endpoint::encode_segment;
 
-/// What stands for the key, in a path and in headers.
-pub(super) const KEY: &str = "{key}";
-/// Headers that are not the user's to set.
-const OWN_HEADERS: [&str; 5] =
+/// The placeholder for the key in a path or header.
+pub(super) const KEY_PLACEHOLDER: &str = "{key}";
+/// Headers that the user cannot set.
+const RESERVED_HEADERS: [&str; 5] =
     ["host", "content-length", "transfer-encoding", "connection", "shardloom-timeout-ms"];
-/// Methods of HTTP whose requests have no body.
+/// HTTP methods whose requests have no body.
 const WITHOUT_BODY: [Method; 4] = [Method::GET, Method::HEAD, Method::DELETE, Method::OPTIONS];
 
-/// A method, and how often it is called beside the others.
+/// A method and its relative call frequency.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Weighted {
-    /// Its name.
+pub(super) struct WeightedMethod {
     pub(super) name: String,
-    /// Its weight.
     pub(super) weight: u32,
 }
 
-/// Reads `NAME` or `NAME:WEIGHT`.
-///
-/// # Errors
-/// If the weight is too large.
-pub(super) fn weighted(text: &str) -> Result<Weighted, String> {
+/// Parses `NAME` or `NAME:WEIGHT`.
+pub(super) fn parse_weighted_method(text: &str) -> Result<WeightedMethod, String> {
     let (name, weight) = match text.rsplit_once(':') {
         Some((name, weight)) if !weight.is_empty() && weight.bytes().all(|byte| byte.is_ascii_digit()) => {
             (name, weight.parse().map_err(|_| format!("weight {weight} is too large"))?)
         }
         _ => (text, 1),
     };
-    Ok(Weighted { name: name.to_owned(), weight })
+    Ok(WeightedMethod { name: name.to_owned(), weight })
 }
 
-/// What is sent, as the command line says it.
+/// The request options from the command line.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(super) struct RequestSpec<'a> {
     pub(super) workload: &'a str,
-    /// For a component of wasi:http; left out, a shard handler is called.
+    /// The path for a `wasi:http` component. `None` calls a shard handler.
     pub(super) path: Option<&'a str>,
-    pub(super) methods: &'a [Weighted],
+    pub(super) methods: &'a [WeightedMethod],
     pub(super) headers: &'a [String],
     pub(super) body: &'a [u8],
     pub(super) key_prefix: &'a str,
     pub(super) timeout_ms: u64,
 }
 
-/// All requests of a run.
+/// The request templates of a run.
 #[derive(Debug)]
-pub(super) struct Requests {
-    methods: Vec<Template>,
+pub(super) struct RequestTemplates {
+    methods: Vec<MethodTemplate>,
     prefix: String,
     prefix_encoded: String,
 }
 
-/// The requests of one method.
+/// The request template for one method.
 #[derive(Debug)]
-struct Template {
-    pieces: Vec<Piece>,
-    /// The answer has no body, whatever its head says.
+struct MethodTemplate {
+    pieces: Vec<TemplatePiece>,
+    /// Whether the response has no body, regardless of its headers.
     head_only: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Piece {
+enum TemplatePiece {
     Text(Vec<u8>),
     Key,
     KeyEncoded,
     Host,
 }
 
-impl Requests {
-    /// Puts together what is the same in all calls.
-    ///
-    /// # Errors
-    /// If that would be no HTTP request.
-    pub(super) fn new(wanted: &Wanted<'_>) -> anyhow::Result<Requests> {
-        let methods = wanted.methods.iter().map(|method| template(wanted, &method.name));
-        Ok(Requests {
+impl RequestTemplates {
+    /// Builds the templates. Fails if the options do not form a valid HTTP request.
+    pub(super) fn new(spec: &RequestSpec<'_>) -> anyhow::Result<RequestTemplates> {
+        let methods = spec.methods.iter().map(|method| template(spec, &method.name));
+        Ok(RequestTemplates {
             methods: methods.collect::<anyhow::Result<_>>()?,
-            prefix: wanted.key_prefix.to_owned(),
-            prefix_encoded: segment(wanted.key_prefix),
+            prefix: spec.key_prefix.to_owned(),
+            prefix_encoded: encode_segment(spec.key_prefix),
         })
     }
 
-    /// The name of a key.
+    /// Returns the name of the key with this index.
     pub(super) fn key(&self, key: u32) -> String {
         format!("{}{key}", self.prefix)
     }
 
-    /// Whether calls of this method are answered by a head alone.
+    /// Returns whether responses to this method have no body.
     pub(super) fn head_only(&self, method: usize) -> bool {
         self.methods.get(method).is_some_and(|method| method.head_only)
     }
 
-    /// Writes a request for the node whose `host` header this is, in place of what `into` held.
-    pub(super) fn write(&self, method: usize, key: u32, host: &str, into: &mut Vec<u8>) {
-        into.clear();
+    /// Replaces the contents of `out` with a request whose `host` header is `host`.
+    pub(super) fn write(&self, method: usize, key: u32, host: &str, out: &mut Vec<u8>) {
+        out.clear();
         let pieces = self.methods.get(method).map(|method| method.pieces.as_slice());
         for piece in pieces.unwrap_or_default() {
             let prefix = match piece {
-                Piece::Text(text) => {
-                    into.extend_from_slice(text);
+                TemplatePiece::Text(text) => {
+                    out.extend_from_slice(text);
                     continue;
                 }
-                Piece::Host => {
-                    into.extend_from_slice(host.as_bytes());
+                TemplatePiece::Host => {
+                    out.extend_from_slice(host.as_bytes());
                     continue;
                 }
-                Piece::Key => &self.prefix,
-                Piece::KeyEncoded => &self.prefix_encoded,
+                TemplatePiece::Key => &self.prefix,
+                TemplatePiece::KeyEncoded => &self.prefix_encoded,
             };
-            into.extend_from_slice(prefix.as_bytes());
-            // Writing to memory does not fail.
-            let _ = write!(into, "{key}");
+            out.extend_from_slice(prefix.as_bytes());
+            // Writing to a `Vec` cannot fail.
+            let _ = write!(out, "{key}");
         }
     }
 }
 
-fn template(wanted: &Wanted<'_>, method: &str) -> anyhow::Result<Template> {
-    let workload = segment(wanted.workload);
-    let (verb, target, body) = match wanted.path {
+fn template(spec: &RequestSpec<'_>, method: &str) -> anyhow::Result<MethodTemplate> {
+    let workload = encode_segment(spec.workload);
+    let (verb, target, body) = match spec.path {
         None => {
             let query =
-                if method.is_empty() { String::new() } else { format!("?method={}", segment(method)) };
-            (Method::POST, format!("/v1/call/{workload}/{KEY}{query}"), wanted.body)
+                if method.is_empty() { String::new() } else { format!("?method={}", encode_segment(method)) };
+            (Method::POST, format!("/v1/call/{workload}/{KEY_PLACEHOLDER}{query}"), spec.body)
         }
         Some(path) => {
             let verb: Method =
                 method.parse().with_context(|| format!("--method {method:?} is not a valid HTTP method"))?;
             ensure!(path.starts_with('/'), "--path {path:?} must begin with a slash");
-            let uri = path.replace(KEY, "key").parse::<Uri>();
+            let uri = path.replace(KEY_PLACEHOLDER, "key").parse::<Uri>();
             uri.with_context(|| {
                 format!("--path {path:?} is not a valid path; percent-encode special characters as %XX")
             })?;
-            let body = if WITHOUT_BODY.contains(&verb) { [].as_slice() } else { wanted.body };
+            let body = if WITHOUT_BODY.contains(&verb) { [].as_slice() } else { spec.body };
             (verb, format!("/w/{workload}{path}"), body)
         }
     };
     let head_only = verb == Method::HEAD;
     let mut pieces = Vec::new();
     push(&mut pieces, &format!("{verb} "));
-    push_with_key(&mut pieces, &target, || Piece::KeyEncoded);
+    push_with_key(&mut pieces, &target, || TemplatePiece::KeyEncoded);
     push(&mut pieces, " HTTP/1.1\r\nhost: ");
-    pieces.push(Piece::Host);
-    push(&mut pieces, &format!("\r\nshardloom-timeout-ms: {}\r\n", wanted.timeout_ms));
+    pieces.push(TemplatePiece::Host);
+    push(&mut pieces, &format!("\r\nshardloom-timeout-ms: {}\r\n", spec.timeout_ms));
     if !body.is_empty() || [Method::POST, Method::PUT].contains(&verb) {
         push(&mut pieces, &format!("content-length: {}\r\n", body.len()));
     }
-    for line in wanted.headers {
-        push_with_key(&mut pieces, &checked(line)?, || Piece::Key);
+    for line in spec.headers {
+        push_with_key(&mut pieces, &normalize_header(line)?, || TemplatePiece::Key);
         push(&mut pieces, "\r\n");
     }
     push(&mut pieces, "\r\n");
-    pieces.push(Piece::Text(body.to_vec()));
-    Ok(Template { pieces, head_only })
+    pieces.push(TemplatePiece::Text(body.to_vec()));
+    Ok(MethodTemplate { pieces, head_only })
 }
 
-/// A header as it is written.
-fn checked(line: &str) -> anyhow::Result<String> {
+/// Validates and normalizes a header line.
+fn normalize_header(line: &str) -> anyhow::Result<String> {
     let (name, value) =
         line.split_once(':').with_context(|| format!("--header {line:?}: expected NAME: VALUE"))?;
     let (name, value) = (name.trim().to_ascii_lowercase(), value.trim());
-    let good = HeaderName::try_from(&name).is_ok() && HeaderValue::try_from(value).is_ok();
-    ensure!(good, "--header {line:?} is not a valid HTTP header");
-    if OWN_HEADERS.contains(&name.as_str()) {
+    let is_valid = HeaderName::try_from(&name).is_ok() && HeaderValue::try_from(value).is_ok();
+    ensure!(is_valid, "--header {line:?} is not a valid HTTP header");
+    if RESERVED_HEADERS.contains(&name.as_str()) {
         bail!("--header {name} is set automatically and cannot be overridden");
     }
     Ok(format!("{name}: {value}"))
 }
 
-fn push_with_key(pieces: &mut Vec<Piece>, text: &str, key: impl Fn() -> Piece) {
-    for (number, part) in text.split(KEY).enumerate() {
+fn push_with_key(pieces: &mut Vec<TemplatePiece>, text: &str, key: impl Fn() -> TemplatePiece) {
+    for (number, part) in text.split(KEY_PLACEHOLDER).enumerate() {
         if number > 0 {
             pieces.push(key());
         }
@@ -184,10 +177,10 @@ fn push_with_key(pieces: &mut Vec<Piece>, text: &str, key: impl Fn() -> Piece) {
     }
 }
 
-fn push(pieces: &mut Vec<Piece>, text: &str) {
+fn push(pieces: &mut Vec<TemplatePiece>, text: &str) {
     match pieces.last_mut() {
-        Some(Piece::Text(before)) => before.extend_from_slice(text.as_bytes()),
-        _ => pieces.push(Piece::Text(text.as_bytes().to_vec())),
+        Some(TemplatePiece::Text(before)) => before.extend_from_slice(text.as_bytes()),
+        _ => pieces.push(TemplatePiece::Text(text.as_bytes().to_vec())),
     }
 }
 
@@ -195,7 +188,7 @@ fn push(pieces: &mut Vec<Piece>, text: &str) {
 mod tests {
     use super::*;
 
-    const WANTED: Wanted<'_> = Wanted {
+    const SPEC: RequestSpec<'_> = RequestSpec {
         workload: "w",
         path: None,
         methods: &[],
@@ -205,55 +198,55 @@ mod tests {
         timeout_ms: 5,
     };
 
-    fn written(wanted: Wanted<'_>, method: &str) -> anyhow::Result<String> {
-        let methods = [Weighted { name: method.to_owned(), weight: 1 }];
-        let requests = Requests::new(&Wanted { methods: &methods, ..wanted })?;
-        let mut into = b"what was there".to_vec();
-        requests.write(0, 42, "node:1", &mut into);
-        Ok(String::from_utf8(into).unwrap())
+    fn render(spec: RequestSpec<'_>, method: &str) -> anyhow::Result<String> {
+        let methods = [WeightedMethod { name: method.to_owned(), weight: 1 }];
+        let requests = RequestTemplates::new(&RequestSpec { methods: &methods, ..spec })?;
+        let mut out = b"what was there".to_vec();
+        requests.write(0, 42, "node:1", &mut out);
+        Ok(String::from_utf8(out).unwrap())
     }
 
     #[test]
-    fn a_call_of_a_handler_has_its_key_in_the_path() {
-        let wanted = Wanted { body: b"1", key_prefix: "a/b", ..WANTED };
+    fn handler_call_has_key_in_path() {
+        let spec = RequestSpec { body: b"1", key_prefix: "a/b", ..SPEC };
         assert_eq!(
-            written(wanted, "get it").unwrap(),
+            render(spec, "get it").unwrap(),
             "POST /v1/call/w/a%2Fb42?method=get%20it HTTP/1.1\r\nhost: node:1\r\nshardloom-timeout-ms: 5\r\n\
              content-length: 1\r\n\r\n1"
         );
-        assert!(written(WANTED, "").unwrap().starts_with("POST /v1/call/w/k-42 HTTP/1.1\r\n"));
+        assert!(render(SPEC, "").unwrap().starts_with("POST /v1/call/w/k-42 HTTP/1.1\r\n"));
     }
 
     #[test]
-    fn a_request_of_wasi_http_has_its_key_where_it_is_wanted() {
+    fn http_request_substitutes_key() {
         let headers = ["X-Tenant: t-{key}".to_owned()];
-        let wanted = Wanted { path: Some("/a/{key}/{key}?x=1"), headers: &headers, body: b"b", ..WANTED };
+        let spec = RequestSpec { path: Some("/a/{key}/{key}?x=1"), headers: &headers, body: b"b", ..SPEC };
         assert_eq!(
-            written(wanted, "GET").unwrap(),
+            render(spec, "GET").unwrap(),
             "GET /w/w/a/k-42/k-42?x=1 HTTP/1.1\r\nhost: node:1\r\nshardloom-timeout-ms: 5\r\n\
              x-tenant: t-k-42\r\n\r\n"
         );
-        assert!(written(wanted, "PUT").unwrap().ends_with("content-length: 1\r\nx-tenant: t-k-42\r\n\r\nb"));
+        assert!(render(spec, "PUT").unwrap().ends_with("content-length: 1\r\nx-tenant: t-k-42\r\n\r\nb"));
     }
 
     #[test]
-    fn what_is_no_request_is_refused() {
-        assert!(written(Wanted { path: Some("key"), ..WANTED }, "GET").is_err());
-        assert!(written(Wanted { path: Some("/a b"), ..WANTED }, "GET").is_err());
-        assert!(written(Wanted { path: Some("/"), ..WANTED }, "G E T").is_err());
+    fn rejects_invalid_requests() {
+        assert!(render(RequestSpec { path: Some("key"), ..SPEC }, "GET").is_err());
+        assert!(render(RequestSpec { path: Some("/a b"), ..SPEC }, "GET").is_err());
+        assert!(render(RequestSpec { path: Some("/"), ..SPEC }, "G E T").is_err());
         for line in ["x", "x y: z", "x: a\r\nb: c", "Host: other", "content-length: 7"] {
             let headers = [line.to_owned()];
-            assert!(written(Wanted { headers: &headers, ..WANTED }, "").is_err(), "{line:?}");
+            assert!(render(RequestSpec { headers: &headers, ..SPEC }, "").is_err(), "{line:?}");
         }
     }
 
     #[test]
-    fn a_method_has_a_weight_where_a_number_follows_it() {
-        let of = |text| weighted(text).map(|method| (method.name, method.weight));
-        assert_eq!(of("get"), Ok(("get".into(), 1)));
-        assert_eq!(of("get:3"), Ok(("get".into(), 3)));
-        assert_eq!(of("ns:get"), Ok(("ns:get".into(), 1)));
-        assert_eq!(of("ns:get:2"), Ok(("ns:get".into(), 2)));
-        assert!(of("get:99999999999").is_err());
+    fn parses_optional_method_weight() {
+        let parse = |text| parse_weighted_method(text).map(|method| (method.name, method.weight));
+        assert_eq!(parse("get"), Ok(("get".into(), 1)));
+        assert_eq!(parse("get:3"), Ok(("get".into(), 3)));
+        assert_eq!(parse("ns:get"), Ok(("ns:get".into(), 1)));
+        assert_eq!(parse("ns:get:2"), Ok(("ns:get".into(), 2)));
+        assert!(parse("get:99999999999").is_err());
     }
 }

@@ -1,9 +1,9 @@
-//! `shardloom build`: makes a component of a directory's source.
+//! `shardloom build`: compiles a project directory into a component.
 
 mod c;
+mod fingerprint;
 mod go;
 mod javascript;
-mod made;
 mod python;
 mod rust;
 mod tool;
@@ -17,12 +17,12 @@ use clap::Args;
 use serde_json::json;
 use shardloom_host::{Inspection, inspect};
 
-use self::made::{Begun, Made};
+use self::fingerprint::{BuildStatus, PendingBuild};
 use super::global::Global;
 use super::output;
 use super::project::{Language, Project};
 
-/// Where a project has the interfaces.
+/// The project subdirectory that holds the WIT files.
 const WIT: &str = "wit";
 
 /// Build a project into a WebAssembly component.
@@ -45,23 +45,23 @@ impl Build {
         let component = build(&self.directory, &project)?;
         let bytes = std::fs::read(&component).with_context(|| component.display().to_string())?;
         let inspection = inspect(&bytes)?;
-        if let Some(refusal) = &inspection.refusal {
-            bail!("{} was built, but cannot be deployed: {refusal}", component.display());
+        if let Some(rejection) = &inspection.rejection {
+            bail!("{} was built, but cannot be deployed: {rejection}", component.display());
         }
-        let shown = component.display().to_string();
+        let display_path = component.display().to_string();
         let imports: Vec<&String> = inspection.imports.iter().map(|(name, _)| name).collect();
         let reply = json!({
-            "component": shown,
+            "component": display_path,
             "bytes": bytes.len(),
             "world": inspection.world,
             "imports": imports,
         });
         let directory = self.directory.display().to_string();
-        global.output().print(&reply, || told(&directory, &shown, bytes.len(), &inspection))
+        global.output().print(&reply, || format_summary(&directory, &display_path, bytes.len(), &inspection))
     }
 }
 
-fn told(directory: &str, component: &str, bytes: usize, inspection: &Inspection) -> String {
+fn format_summary(directory: &str, component: &str, bytes: usize, inspection: &Inspection) -> String {
     let mut text = String::new();
     let world = inspection.world.map_or_else(|| "none".to_owned(), |world| world.to_string());
     let _ = writeln!(text, "{component}: {bytes} bytes, world {world}; imports:");
@@ -72,49 +72,46 @@ fn told(directory: &str, component: &str, bytes: usize, inspection: &Inspection)
     text
 }
 
-/// Builds a project; returns its component.
-///
-/// # Errors
-/// If a tool is missing, with what installs it; if the source does not compile, which the tool has said then.
+/// Builds a project and returns the path of its component. If a tool is missing, the error says how to
+/// install it. Compiler errors are printed by the tool itself.
 pub(super) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
-    let out = project.component(directory);
-    let begun = Begun::new(directory, project)?;
+    let out = project.component_path(directory);
+    let pending = PendingBuild::new(directory, project)?;
     let built = match project.language {
         Language::Rust => rust::build(directory, &out),
         Language::Typescript | Language::Javascript => javascript::build(directory, &out),
         Language::Python => python::build(directory, &out),
-        // Who takes requests by wasi:http says where their key is.
+        // Only `wasi:http` components set `key_from`.
         Language::C if project.deploy.key_from.is_some() => c::build(directory, &out, c::HTTP),
         Language::Go if project.deploy.key_from.is_some() => go::build(directory, &out, go::HTTP),
         Language::Go => go::build(directory, &out, go::SHARD_HANDLER),
         Language::C => c::build(directory, &out, c::SHARD_HANDLER),
     };
     built.with_context(|| format!("building {} ({})", project.name, project.language))?;
-    begun.end(&out)?;
+    pending.finish(&out)?;
     Ok(out)
 }
 
-/// The component of a project, built first where it is missing or out of date.
-///
-/// # Errors
-/// As for [`build`].
-pub(super) fn up_to_date(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
-    let component = project.component(directory);
-    let shown = component.display();
-    match Made::of(directory, project)? {
-        Made::Current | Made::Elsewhere(None) => return Ok(component),
-        // Whoever brings a component from another machine need not have the tools to build it.
-        Made::Elsewhere(Some(newer)) => {
-            output::say(format!(
-                "deploying {shown} without rebuilding: it was not built here, and {} is newer. If it is \
+/// Returns the path of a project's component, building it first if it is missing or out of date.
+pub(super) fn build_if_needed(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
+    let component = project.component_path(directory);
+    let display_path = component.display();
+    match BuildStatus::check(directory, project)? {
+        BuildStatus::Current | BuildStatus::External(None) => return Ok(component),
+        // A user who copies a component from another machine may not have the tools to build it.
+        BuildStatus::External(Some(newer)) => {
+            output::print_stderr(format!(
+                "deploying {display_path} without rebuilding: it was not built here, and {} is newer. If it is \
                  out of date, run `shardloom build {}` and deploy again",
                 newer.display(),
                 directory.display()
             ));
             return Ok(component);
         }
-        Made::Missing => output::say(format!("{shown} does not exist; building it")),
-        Made::OutOfDate => output::say(format!("{shown} is out of date; rebuilding it")),
+        BuildStatus::Missing => output::print_stderr(format!("{display_path} does not exist; building it")),
+        BuildStatus::OutOfDate => {
+            output::print_stderr(format!("{display_path} is out of date; rebuilding it"))
+        }
     }
     build(directory, project).context("nothing was deployed")
 }

@@ -1,35 +1,36 @@
-//! Python: the SDK's own script has componentize-py put the handler into CPython.
+//! Builds Python projects: the SDK's script runs componentize-py to embed the handler in CPython.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
 
-use super::tool::{PYTHON, pip_install, run, tool, works};
+use super::tool::{PYTHON_INSTALL_HINT, pip_install, run, succeeds, tool};
 use super::{WIT, venv};
 
 /// The compiler that the SDK is tested with.
 const COMPILER: &str = "componentize-py==0.25.1";
 
 pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
-    let has = |python: &PathBuf| works(tool(python, directory).args(["-c", "import componentize_py"]));
-    let own: Vec<PathBuf> = venv::of(directory).map(std::path::absolute).collect::<Result<_, _>>()?;
-    // The compiler may be the machine's.
-    let pythons = own.iter().map(|venv| venv::python(venv)).chain([PathBuf::from("python3")]);
-    let Some(python) = pythons.into_iter().find(has) else {
-        if !works(tool("python3", directory).arg("--version")) {
-            bail!("python3 not found; install {PYTHON}");
+    let has_compiler =
+        |python: &PathBuf| succeeds(tool(python, directory).args(["-c", "import componentize_py"]));
+    let venvs: Vec<PathBuf> = venv::find(directory).map(std::path::absolute).collect::<Result<_, _>>()?;
+    // The compiler may be installed system-wide.
+    let pythons = venvs.iter().map(|venv| venv::python(venv)).chain([PathBuf::from("python3")]);
+    let Some(python) = pythons.into_iter().find(has_compiler) else {
+        if !succeeds(tool("python3", directory).arg("--version")) {
+            bail!("python3 not found; install {PYTHON_INSTALL_HINT}");
         }
         bail!("componentize-py not found; install it with `{}`", pip_install(directory, COMPILER));
     };
     let out = std::path::absolute(out)?;
-    let none = tempfile::tempdir().context("cannot create a temporary build directory")?;
-    fs::create_dir_all(none.path().join("lib/site-packages"))
+    let empty_venv = tempfile::tempdir().context("cannot create a temporary build directory")?;
+    fs::create_dir_all(empty_venv.path().join("lib/site-packages"))
         .context("cannot create an empty site-packages directory")?;
     let mut script = tool(python, directory);
     script.args(["shardloom_componentize.py", "handler.py", "--wit", WIT, "--out"]).arg(out);
-    // componentize-py takes packages from there, and without it from the machine.
-    script.env("VIRTUAL_ENV", own.first().map_or(none.path(), PathBuf::as_path));
+    // componentize-py loads packages from `VIRTUAL_ENV`, or from the system if it is unset.
+    script.env("VIRTUAL_ENV", venvs.first().map_or(empty_venv.path(), PathBuf::as_path));
     run(&mut script).map_err(|error| {
         let install = pip_install(directory, "PACKAGE");
         anyhow!(

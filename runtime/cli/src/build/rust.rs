@@ -1,4 +1,4 @@
-//! Rust: cargo makes a component, for the target that this machine's toolchain has.
+//! Builds Rust projects with cargo, for whichever WebAssembly target is installed.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -6,22 +6,23 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
-use super::tool::{tool, works};
+use super::tool::{succeeds, tool};
 use crate::output;
 
-/// Targets that come out as components, the better one first: the first has a standard library that prints.
+/// The targets that can produce components, in order of preference. Only the first has a standard library
+/// that can print.
 const TARGETS: [&str; 2] = ["wasm32-wasip2", "wasm32-unknown-unknown"];
 
-/// What of cargo's messages says where the component is.
+/// The fields of a cargo message that locate the component.
 #[derive(Deserialize)]
-struct Message {
+struct CargoMessage {
     reason: String,
     #[serde(default)]
     filenames: Vec<PathBuf>,
 }
 
 pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
-    if !works(tool("cargo", directory).arg("--version")) {
+    if !succeeds(tool("cargo", directory).arg("--version")) {
         bail!(
             "cargo not found; install Rust with rustup (https://rustup.rs): `curl -sSf \
              https://sh.rustup.rs | sh`"
@@ -32,10 +33,10 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
     };
     let mut cargo = tool("cargo", directory);
     cargo.args(["build", "--release", "--message-format=json-render-diagnostics", "--target", target]);
-    // The stack comes first in memory, so that overrunning it traps; guests need little of it.
+    // The stack is placed first in memory, so that an overflow traps. Guests need little stack.
     let mut flags = vec!["-Clink-arg=-zstack-size=65536".to_owned()];
     if target == TARGETS[1] {
-        output::say(format!(
+        output::print_stderr(format!(
             "{target} has no standard output; to see the handler's output in `shardloom logs`, run \
              `rustup target add {}` and rebuild",
             TARGETS[0]
@@ -43,14 +44,16 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
         flags.extend(component_linker(directory)?);
     }
     cargo.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
-    let done = cargo.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
-    if !done.status.success() {
-        bail!("cargo failed with {}", done.status);
+    let cargo_output = cargo.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
+    if !cargo_output.status.success() {
+        bail!("cargo failed with {}", cargo_output.status);
     }
-    let messages = String::from_utf8_lossy(&done.stdout);
-    let artefacts = messages.lines().filter_map(|line| serde_json::from_str::<Message>(line).ok());
-    let mut files = artefacts.filter(|one| one.reason == "compiler-artifact").flat_map(|one| one.filenames);
-    // Cargo names the package's own artefact last.
+    let messages = String::from_utf8_lossy(&cargo_output.stdout);
+    let artefacts = messages.lines().filter_map(|line| serde_json::from_str::<CargoMessage>(line).ok());
+    let mut files = artefacts
+        .filter(|message| message.reason == "compiler-artifact")
+        .flat_map(|message| message.filenames);
+    // Cargo reports the package's own artifact last.
     let component = files.rfind(|file| file.extension().is_some_and(|extension| extension == "wasm"));
     let component = component.context(
         "cargo did not produce a component; set crate-type = [\"cdylib\"] under [lib] in Cargo.toml",
@@ -60,20 +63,21 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
 }
 
 fn has_std(directory: &Path, target: &str) -> bool {
-    let Some(place) =
-        printed(tool("rustc", directory).args(["--print", "target-libdir", "--target", target]))
+    let Some(lib_dir) =
+        stdout_of(tool("rustc", directory).args(["--print", "target-libdir", "--target", target]))
     else {
         return false;
     };
-    let Ok(entries) = std::fs::read_dir(place) else { return false };
+    let Ok(entries) = std::fs::read_dir(lib_dir) else { return false };
     entries.flatten().any(|entry| entry.file_name().to_string_lossy().starts_with("libcore-"))
 }
 
-/// The linker that makes components, which comes with the compiler but is not that target's own.
+/// Returns the flags that select the component linker, which ships with the compiler but is not this target's
+/// default.
 fn component_linker(directory: &Path) -> anyhow::Result<[String; 2]> {
-    let sysroot = printed(tool("rustc", directory).args(["--print", "sysroot"]))
+    let sysroot = stdout_of(tool("rustc", directory).args(["--print", "sysroot"]))
         .context("`rustc --print sysroot` failed")?;
-    let host = printed(tool("rustc", directory).args(["--print", "host-tuple"]))
+    let host = stdout_of(tool("rustc", directory).args(["--print", "host-tuple"]))
         .context("`rustc --print host-tuple` failed")?;
     let linkers = Path::new(&sysroot).join("lib/rustlib").join(host).join("bin");
     let linker = linkers.join("wasm-component-ld");
@@ -86,7 +90,7 @@ fn component_linker(directory: &Path) -> anyhow::Result<[String; 2]> {
     ])
 }
 
-fn printed(command: &mut Command) -> Option<String> {
-    let done = command.output().ok().filter(|done| done.status.success())?;
-    Some(String::from_utf8(done.stdout).ok()?.trim().to_owned())
+fn stdout_of(command: &mut Command) -> Option<String> {
+    let result = command.output().ok().filter(|result| result.status.success())?;
+    Some(String::from_utf8(result.stdout).ok()?.trim().to_owned())
 }

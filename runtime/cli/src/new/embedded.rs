@@ -1,9 +1,9 @@
-//! What of the repository is in the binary for new projects: the interfaces, the SDKs, and what a project begins with.
+//! Repository files embedded in the binary for new projects: the WIT files, SDKs and templates.
 
-/// A file that is in the binary: its place in the new directory, and what it holds.
-pub(super) type Embedded = (&'static str, &'static str);
+/// An embedded file: its path in the new project, and its contents.
+pub(super) type EmbeddedFile = (&'static str, &'static str);
 
-pub(super) const WIT: &[Embedded] = &[
+pub(super) const WIT: &[EmbeddedFile] = &[
     ("calendar.wit", include_str!("../../../../wit/calendar.wit")),
     ("erasure.wit", include_str!("../../../../wit/erasure.wit")),
     ("feed.wit", include_str!("../../../../wit/feed.wit")),
@@ -58,7 +58,7 @@ pub(super) const WIT: &[Embedded] = &[
     ("deps/wasi-random-0.3/random.wit", include_str!("../../../../wit/deps/wasi-random-0.3/random.wit")),
 ];
 
-pub(super) const RUST: &[Embedded] = &[
+pub(super) const RUST: &[EmbeddedFile] = &[
     ("Cargo.toml", include_str!("../../../../sdk/rust/Cargo.toml")),
     ("README.md", include_str!("../../../../sdk/rust/README.md")),
     ("src/ask_error.rs", include_str!("../../../../sdk/rust/src/ask_error.rs")),
@@ -88,7 +88,7 @@ pub(super) const RUST: &[Embedded] = &[
     ("tests/it/questions.rs", include_str!("../../../../sdk/rust/tests/it/questions.rs")),
 ];
 
-pub(super) const JAVASCRIPT: &[Embedded] = &[
+pub(super) const JAVASCRIPT: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/javascript/README.md")),
     ("package.json", include_str!("../../../../sdk/javascript/package.json")),
     ("bin/bundle.js", include_str!("../../../../sdk/javascript/bin/bundle.js")),
@@ -190,7 +190,7 @@ pub(super) const JAVASCRIPT: &[Embedded] = &[
     ("wit/stderr.wit", include_str!("../../../../sdk/javascript/wit/stderr.wit")),
 ];
 
-pub(super) const PYTHON: &[Embedded] = &[
+pub(super) const PYTHON: &[EmbeddedFile] = &[
     ("shardloom_componentize.py", include_str!("../../../../sdk/python/shardloom_componentize.py")),
     ("shardloom_guest/__init__.py", include_str!("../../../../sdk/python/shardloom_guest/__init__.py")),
     ("shardloom_guest/failure.py", include_str!("../../../../sdk/python/shardloom_guest/failure.py")),
@@ -250,7 +250,7 @@ pub(super) const PYTHON: &[Embedded] = &[
     ("shardloom_testing_questions.py", include_str!("../../../../sdk/python/shardloom_testing_questions.py")),
 ];
 
-pub(super) const C: &[Embedded] = &[
+pub(super) const C: &[EmbeddedFile] = &[
     ("shardloom.h", include_str!("../../../../sdk/c/shardloom.h")),
     ("shardloom_base.h", include_str!("../../../../sdk/c/shardloom_base.h")),
     ("shardloom_http.h", include_str!("../../../../sdk/c/shardloom_http.h")),
@@ -259,7 +259,7 @@ pub(super) const C: &[Embedded] = &[
     ("shardloom_questions.h", include_str!("../../../../sdk/c/shardloom_questions.h")),
 ];
 
-pub(super) const GO: &[Embedded] = &[
+pub(super) const GO: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/go/README.md")),
     ("fetch/fetch.go", include_str!("../../../../sdk/go/fetch/fetch.go")),
     ("fetch/send.go", include_str!("../../../../sdk/go/fetch/send.go")),
@@ -308,17 +308,17 @@ pub(super) const GO: &[Embedded] = &[
     ("questions.go", include_str!("../../../../sdk/go/questions.go")),
 ];
 
-pub(super) const RUST_BEGUN: &[Embedded] = &[
+pub(super) const RUST_TEMPLATE: &[EmbeddedFile] = &[
     ("Cargo.toml.in", include_str!("../../../../sdk/templates/rust/Cargo.toml.in")),
     ("README.md", include_str!("../../../../sdk/templates/rust/README.md")),
 ];
 
-pub(super) const RUST_HTTP_BEGUN: &[Embedded] = &[
+pub(super) const RUST_HTTP_TEMPLATE: &[EmbeddedFile] = &[
     ("Cargo.toml.in", include_str!("../../../../sdk/templates/rust-http/Cargo.toml.in")),
     ("README.md", include_str!("../../../../sdk/templates/rust-http/README.md")),
 ];
 
-pub(super) const TYPESCRIPT_BEGUN: &[Embedded] = &[
+pub(super) const TYPESCRIPT_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/typescript/README.md")),
     ("handler.test.ts", include_str!("../../../../sdk/templates/typescript/handler.test.ts")),
     ("handler.ts", include_str!("../../../../sdk/templates/typescript/handler.ts")),
@@ -326,7 +326,7 @@ pub(super) const TYPESCRIPT_BEGUN: &[Embedded] = &[
     ("tsconfig.json", include_str!("../../../../sdk/templates/typescript/tsconfig.json")),
 ];
 
-pub(super) const TYPESCRIPT_HTTP_BEGUN: &[Embedded] = &[
+pub(super) const TYPESCRIPT_HTTP_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/typescript-http/README.md")),
     ("handler.test.ts", include_str!("../../../../sdk/templates/typescript-http/handler.test.ts")),
     ("handler.ts", include_str!("../../../../sdk/templates/typescript-http/handler.ts")),
@@ -336,50 +336,50 @@ pub(super) const TYPESCRIPT_HTTP_BEGUN: &[Embedded] = &[
     ("tsconfig.json", include_str!("../../../../sdk/templates/typescript/tsconfig.json")),
 ];
 
-pub(super) const JAVASCRIPT_BEGUN: &[Embedded] = &[
+pub(super) const JAVASCRIPT_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/javascript/README.md")),
     ("handler.js", include_str!("../../../../sdk/templates/javascript/handler.js")),
     ("handler.test.js", include_str!("../../../../sdk/templates/javascript/handler.test.js")),
     ("package.json.in", include_str!("../../../../sdk/templates/javascript/package.json.in")),
 ];
 
-pub(super) const JAVASCRIPT_HTTP_BEGUN: &[Embedded] = &[
+pub(super) const JAVASCRIPT_HTTP_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/javascript-http/README.md")),
     ("handler.js", include_str!("../../../../sdk/templates/javascript-http/handler.js")),
     ("handler.test.js", include_str!("../../../../sdk/templates/javascript-http/handler.test.js")),
     ("package.json.in", include_str!("../../../../sdk/templates/javascript-http/package.json.in")),
 ];
 
-pub(super) const PYTHON_BEGUN: &[Embedded] = &[
+pub(super) const PYTHON_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/python/README.md")),
     ("handler.py", include_str!("../../../../sdk/templates/python/handler.py")),
     ("test_handler.py", include_str!("../../../../sdk/templates/python/test_handler.py")),
 ];
 
-pub(super) const PYTHON_HTTP_BEGUN: &[Embedded] = &[
+pub(super) const PYTHON_HTTP_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/python-http/README.md")),
     ("handler.py", include_str!("../../../../sdk/templates/python-http/handler.py")),
     ("test_handler.py", include_str!("../../../../sdk/templates/python-http/test_handler.py")),
 ];
 
-pub(super) const C_BEGUN: &[Embedded] = &[
+pub(super) const C_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/c/README.md")),
     ("handler.c", include_str!("../../../../sdk/templates/c/handler.c")),
 ];
 
-pub(super) const C_HTTP_BEGUN: &[Embedded] = &[
+pub(super) const C_HTTP_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/c-http/README.md")),
     ("handler.c", include_str!("../../../../sdk/templates/c-http/handler.c")),
 ];
 
-pub(super) const GO_BEGUN: &[Embedded] = &[
+pub(super) const GO_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/go/README.md")),
     ("go.mod.in", include_str!("../../../../sdk/templates/go/go.mod.in")),
     ("main.go", include_str!("../../../../sdk/templates/go/main.go")),
     ("main_test.go", include_str!("../../../../sdk/templates/go/main_test.go")),
 ];
 
-pub(super) const GO_HTTP_BEGUN: &[Embedded] = &[
+pub(super) const GO_HTTP_TEMPLATE: &[EmbeddedFile] = &[
     ("README.md", include_str!("../../../../sdk/templates/go-http/README.md")),
     ("go.mod.in", include_str!("../../../../sdk/templates/go-http/go.mod.in")),
     ("main.go", include_str!("../../../../sdk/templates/go-http/main.go")),

@@ -1,4 +1,4 @@
-//! `shardloom new`: a directory that can be built, tested and deployed as it is.
+//! `shardloom new`: creates a project that is ready to build, test and deploy.
 
 mod embedded;
 mod files;
@@ -14,7 +14,7 @@ use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::StateScope;
 
 use self::embedded::WIT;
-use self::files::{File, files};
+use self::files::{ProjectFile, files};
 use super::deploy_options::DeployOptions;
 use super::global::Global;
 use super::project::{Language, PROJECT_FILE, Project, check_name};
@@ -46,20 +46,20 @@ impl New {
             bail!("{} already exists; choose another name. Nothing was written", directory.display());
         }
         let key_from = self.http.then_some(KeyFrom::Path(1));
-        // What most applications want: whoever needs transactions over several keys takes the line out.
+        // Most applications want object scope. Users who need multi-key transactions can remove the line.
         let state_scope = Some(StateScope::Object);
         let deploy = DeployOptions { key_from, state_scope, ..DeployOptions::default() };
         let project = Project { name: self.name.clone(), language: self.lang, deploy };
-        // Whole or not at all: beside its place first.
-        let begun = tempfile::Builder::new()
+        // Write to a sibling directory and rename it, so that creation is atomic.
+        let staging = tempfile::Builder::new()
             .prefix(".shardloom-new-")
             .tempdir_in(".")
             .context("cannot create a project in the current directory")?;
-        write(begun.path(), &project, self.http)?;
-        fs::set_permissions(begun.path(), fs::Permissions::from_mode(0o755))
+        write(staging.path(), &project, self.http)?;
+        fs::set_permissions(staging.path(), fs::Permissions::from_mode(0o755))
             .context("cannot set the permissions of the project directory")?;
-        fs::rename(begun.path(), &directory).with_context(|| directory.display().to_string())?;
-        // Scripts know TypeScript by the name of its SDK.
+        fs::rename(staging.path(), &directory).with_context(|| directory.display().to_string())?;
+        // For scripts, TypeScript is reported under the name of its SDK.
         let typescript = self.lang == Language::Typescript;
         let language = if typescript { Language::Javascript } else { self.lang };
         let reply = json!({
@@ -79,30 +79,27 @@ impl New {
 }
 
 fn write(directory: &Path, project: &Project, http: bool) -> anyhow::Result<()> {
-    for File { path, text } in files(project, http) {
-        put(&directory.join(path), &text)?;
+    for ProjectFile { path, text } in files(project, http) {
+        write_file(&directory.join(path), &text)?;
     }
     let manifest = format!(
         "# Project settings for `shardloom build` and `shardloom deploy`.\n{}",
         toml::to_string(project)?
     );
-    put(&directory.join(PROJECT_FILE), &manifest)
+    write_file(&directory.join(PROJECT_FILE), &manifest)
 }
 
-/// Puts the interfaces into a directory.
-///
-/// # Errors
-/// If they cannot be written.
-pub(super) fn put_interfaces(directory: &Path) -> anyhow::Result<()> {
-    WIT.iter().try_for_each(|(path, text)| put(&directory.join(path), text))
+/// Writes the WIT files to `directory`.
+pub(super) fn write_wit_files(directory: &Path) -> anyhow::Result<()> {
+    WIT.iter().try_for_each(|(path, text)| write_file(&directory.join(path), text))
 }
 
-fn put(path: &Path, text: &str) -> anyhow::Result<()> {
-    let within = || path.display().to_string();
+fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+    let context = || path.display().to_string();
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).with_context(within)?;
+        fs::create_dir_all(parent).with_context(context)?;
     }
-    fs::write(path, text).with_context(within)
+    fs::write(path, text).with_context(context)
 }
 
 #[cfg(test)]
@@ -110,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_a_project_whose_files_are_there_once() {
+    fn writes_valid_project_without_duplicates() {
         for &language in <Language as clap::ValueEnum>::value_variants() {
             for http in [false, true] {
                 let directory = tempfile::tempdir().unwrap();

@@ -1,104 +1,105 @@
-//! The nodes' certificates, for operators: which authority signs them, who shows what, and how far a rotation is; and beginning one.
+//! Operator interface to node certificates: reports CAs, certificates and rotation progress, and starts a
+//! rotation.
 
 pub mod renewal;
 
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::{ClusterCa, fingerprint_of_pem};
+use shardloom_transport::{ClusterCa, pem_fingerprint};
 
 use crate::control_log::writer::WriteError;
 use crate::handle::ClusterHandle;
-use shardloom_control::{Author, Authority, CertificateChange, ControlCommand, ControlReply, RotationPhase};
+use shardloom_control::{
+    Author, CertificateAuthority, CertificateChange, ControlCommand, ControlReply, RotationPhase,
+};
 
-/// The nodes' certificates, as one node knows them.
+/// One node's view of the cluster's certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateReport {
-    /// The authorities that are trusted.
+    /// The trusted CAs.
     pub authorities: Vec<AuthorityReport>,
-    /// The members.
-    pub nodes: Vec<NodeReport>,
-    /// The rotation under way.
+    pub nodes: Vec<NodeCertificateReport>,
+    /// The rotation in progress.
     pub rotation: Option<RotationReport>,
 }
 
-/// An authority that is trusted.
+/// A trusted CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorityReport {
-    /// Which: counted from 1, that of the founding.
+    /// Sequence number. The CA created at bootstrap is 1.
     pub number: u64,
-    /// The sha256 of its certificate.
+    /// SHA-256 of the CA certificate.
     pub fingerprint: Option<Digest>,
-    /// Whether it is the one that is in force, not one that is to come.
-    pub in_force: bool,
+    /// True for the current CA, false for the next one.
+    pub is_current: bool,
 }
 
 /// A member's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeReport {
-    /// The member.
+pub struct NodeCertificateReport {
     pub node: NodeId,
-    /// The number of the authority that signed it.
+    /// The number of the signing CA.
     pub authority: u64,
-    /// Its sha256; none where the node that is asked has had nothing to do with the member yet.
+    /// SHA-256 of the certificate. `None` if the reporting node has not communicated with the member yet.
     pub fingerprint: Option<Digest>,
 }
 
-/// A rotation that is under way.
+/// A certificate rotation in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotationReport {
-    /// The index of the entry that began it.
+    /// The index of the entry that started the rotation.
     pub since: u64,
-    /// Which authority is to sign everybody.
+    /// The number of the CA that will sign all node certificates.
     pub authority: u64,
-    /// How far it is.
     pub phase: RotationPhase,
-    /// Who has done what the phase asks.
+    /// Nodes that have completed the current phase.
     pub confirmed: Vec<NodeId>,
-    /// Who has not yet.
+    /// Nodes that have not completed it yet.
     pub waits_for: Vec<NodeId>,
 }
 
-/// Why no rotation was begun.
+/// An error starting a certificate rotation.
 #[derive(Debug, thiserror::Error)]
 pub enum RotateError {
-    /// No authority could be made.
     #[error("cannot create a certificate authority: {0}")]
-    Make(String),
-    /// It could not be written down.
+    CreateCa(String),
     #[error(transparent)]
     Write(#[from] WriteError),
 }
 
 impl ClusterHandle {
-    /// The nodes' certificates, as this node knows them.
+    /// Returns this node's view of the cluster's certificates.
     pub fn certificates(&self) -> CertificateReport {
         let applied = self.applied().read();
         let Some(state) = &applied.control else { return CertificateReport::default() };
         let (certificates, rotation) =
             (&state.later.certificates, state.later.certificates.rotation.as_ref());
         let current = certificates.retired + 1;
-        let fingerprint = |pem: &str| fingerprint_of_pem(pem).ok().map(Digest);
+        let fingerprint = |pem: &str| pem_fingerprint(pem).ok().map(Digest);
         let mut authorities = vec![AuthorityReport {
             number: current,
             fingerprint: fingerprint(state.ca_certificate()),
-            in_force: true,
+            is_current: true,
         }];
-        let coming = rotation.filter(|rotation| rotation.phase != RotationPhase::Retire);
-        authorities.extend(coming.map(|rotation| AuthorityReport {
+        let pending = rotation.filter(|rotation| rotation.phase != RotationPhase::Retire);
+        authorities.extend(pending.map(|rotation| AuthorityReport {
             number: current + 1,
             fingerprint: fingerprint(&rotation.next.certificate),
-            in_force: false,
+            is_current: false,
         }));
         let switched = |node: &NodeId| {
             let switching = rotation.filter(|rotation| rotation.phase == RotationPhase::Switch)?;
             switching.confirmed.get(node).copied()
         };
         let nodes = state.members.keys().map(|node| match switched(node) {
-            Some(shown) => NodeReport { node: *node, authority: current + 1, fingerprint: Some(shown) },
+            Some(shown) => {
+                NodeCertificateReport { node: *node, authority: current + 1, fingerprint: Some(shown) }
+            }
             None => {
                 let known = certificates.shown.get(node).copied();
-                let fingerprint = known.or_else(|| self.peers().net().shown_by(*node).map(Digest));
-                NodeReport { node: *node, authority: current, fingerprint }
+                let fingerprint =
+                    known.or_else(|| self.peers().net().certificate_fingerprint(*node).map(Digest));
+                NodeCertificateReport { node: *node, authority: current, fingerprint }
             }
         });
         CertificateReport {
@@ -108,20 +109,18 @@ impl ClusterHandle {
                 authority: authorities.last().map_or(current, |last| last.number),
                 phase: rotation.phase,
                 confirmed: rotation.confirmed.keys().copied().collect(),
-                waits_for: state.certificates_wait_for(),
+                waits_for: state.rotation_unconfirmed_members(),
             }),
             authorities,
         }
     }
 
-    /// Begins to rotate the certificates of all nodes: makes the authority that is to sign them.
-    ///
-    /// # Errors
-    ///
-    /// The authority cannot be made, or the control log cannot be written.
+    /// Creates a new CA and starts rotating all node certificates to it.
     pub async fn rotate_certificates(&self, by: Author) -> Result<ControlReply, RotateError> {
-        let made = ClusterCa::create(self.cluster()).map_err(|error| RotateError::Make(error.to_string()))?;
-        let authority = Authority { certificate: made.certificate_pem().to_owned(), key: made.key_pem() };
+        let ca =
+            ClusterCa::create(self.cluster()).map_err(|error| RotateError::CreateCa(error.to_string()))?;
+        let authority =
+            CertificateAuthority { certificate: ca.certificate_pem().to_owned(), key: ca.key_pem() };
         let begin = ControlCommand::Certificates(Box::new(CertificateChange::Begin(authority)));
         Ok(self.write(begin.by(by)).await?)
     }

@@ -1,8 +1,9 @@
-//! This node's part in a rotation of the certificates: it does what the control log asks, writes it down before it uses it, and confirms it; while
-//! it leads, it ends each phase that everybody has confirmed.
+//! This node's part in a certificate rotation. The node performs each step that the control log requires,
+//! persists it before use, and confirms it. The leader ends a phase once all nodes have confirmed it.
 //!
-//! A node signs its own new key: the next authority's key is in the control log, as that of the first has been from the founding on. So nobody has
-//! to be asked, and a phase asks nothing of a node but to have applied the entry that began it.
+//! A node signs its own new key, because the next CA's key is in the control log, as the first CA's key has
+//! been since bootstrap. A phase therefore needs no requests to other nodes, only that the node has applied
+//! the entry that started it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,114 +14,113 @@ use shardloom_transport::{ClusterCa, NodeKey, PeerNet};
 
 use crate::ClusterError;
 use crate::blocking::blocking;
-use crate::control_log::writer::Writer;
-use crate::nodes::identity::{Held, SharedIdentity};
-use crate::raft::Applied;
-use shardloom_control::{Author, Authority, CertificateChange, ControlCommand, ControlState, RotationPhase};
+use crate::control_log::writer::ControlWriter;
+use crate::nodes::identity::{InstalledCas, SharedIdentity};
+use crate::raft::SharedAppliedState;
+use shardloom_control::{
+    Author, CertificateAuthority, CertificateChange, ControlCommand, ControlState, RotationPhase,
+};
 
-/// How long to wait before trying again what could not be written.
-const RETRY: Duration = Duration::from_secs(1);
+/// Delay before retrying a failed write.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What is to be done next.
+/// The next action in a rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
-    /// Nothing.
-    Rest,
-    /// Take a certificate by this authority, and trust it as well.
-    Introduce(Authority),
-    /// Show that certificate.
+enum RotationStep {
+    Idle,
+    /// Obtain a certificate from this CA, and trust the CA in addition to the current one.
+    Introduce(CertificateAuthority),
+    /// Present the new certificate.
     Switch,
-    /// Trust that authority alone.
+    /// Trust only the new CA.
     Retire,
-    /// Say that it is done.
+    /// Confirm that the phase is complete on this node.
     Confirm(u64, RotationPhase),
 }
 
-/// What node `me` has to do, by what its disk holds. The control state may be an older one than the node has seen already, since the log is replayed after a
-/// start: so nothing is ever undone.
-fn next_step(held: &Held, state: &ControlState, me: NodeId) -> Step {
-    let in_force = state.ca_certificate();
+/// Returns the next step for node `me`, given the certificates on its disk. Never undoes a step: the log is
+/// replayed after a restart, so `state` may be older than a state the node has already seen.
+fn next_step(installed: &InstalledCas, state: &ControlState, me: NodeId) -> RotationStep {
+    let current_ca = state.ca_certificate();
     if !state.members.contains_key(&me) {
-        return Step::Rest;
+        return RotationStep::Idle;
     }
-    if held.coming.as_ref().is_some_and(|(ca_pem, _)| ca_pem == in_force) {
-        return Step::Retire;
+    if installed.pending.as_ref().is_some_and(|(ca_pem, _)| ca_pem == current_ca) {
+        return RotationStep::Retire;
     }
-    let Some(rotation) = &state.later.certificates.rotation else { return Step::Rest };
+    let Some(rotation) = &state.later.certificates.rotation else { return RotationStep::Idle };
     let done = if rotation.confirmed.contains_key(&me) {
-        Step::Rest
+        RotationStep::Idle
     } else {
-        Step::Confirm(rotation.since, rotation.phase)
+        RotationStep::Confirm(rotation.since, rotation.phase)
     };
-    if held.ca_pem == rotation.next.certificate {
-        // It has done all that there is to do. If the cluster has forgotten that, since it goes on from an older log, it is said again.
+    if installed.ca_pem == rotation.next.certificate {
+        // All steps are done. Confirm again if the cluster lost the confirmation by continuing from an older
+        // log.
         return done;
     }
-    if held.ca_pem != in_force {
-        return Step::Rest;
+    if installed.ca_pem != current_ca {
+        return RotationStep::Idle;
     }
-    let coming = held.coming.as_ref().filter(|(ca_pem, _)| *ca_pem == rotation.next.certificate);
-    match (rotation.phase, coming) {
+    let pending = installed.pending.as_ref().filter(|(ca_pem, _)| *ca_pem == rotation.next.certificate);
+    match (rotation.phase, pending) {
         (RotationPhase::Introduce, Some(_)) => done,
-        // The authority in force is the next one by then.
-        (RotationPhase::Retire, _) => Step::Rest,
+        // In this phase the next CA is already the current one.
+        (RotationPhase::Retire, _) => RotationStep::Idle,
         (RotationPhase::Switch, Some((_, true))) => done,
-        (RotationPhase::Switch, Some((_, false))) => Step::Switch,
-        (RotationPhase::Introduce | RotationPhase::Switch, None) => Step::Introduce(rotation.next.clone()),
+        (RotationPhase::Switch, Some((_, false))) => RotationStep::Switch,
+        (RotationPhase::Introduce | RotationPhase::Switch, None) => {
+            RotationStep::Introduce(rotation.next.clone())
+        }
     }
 }
 
-/// Follows the control log for this node's certificates.
-pub struct RenewalKeeper {
+/// Background task that watches the control log and rotates this node's certificate.
+pub struct CertificateRenewer {
     me: NodeId,
-    applied: Arc<Applied>,
-    writer: Writer,
+    applied: Arc<SharedAppliedState>,
+    writer: ControlWriter,
     net: PeerNet,
     identity: SharedIdentity,
 }
 
-impl RenewalKeeper {
-    /// Follows `applied` for node `me`.
+impl CertificateRenewer {
     pub fn new(
         me: NodeId,
-        applied: Arc<Applied>,
-        writer: Writer,
+        applied: Arc<SharedAppliedState>,
+        writer: ControlWriter,
         net: PeerNet,
         identity: SharedIdentity,
-    ) -> RenewalKeeper {
-        RenewalKeeper { me, applied, writer, net, identity }
+    ) -> CertificateRenewer {
+        CertificateRenewer { me, applied, writer, net, identity }
     }
 
-    /// Runs for as long as the node does.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails.
+    /// Runs until the node stops or the disk fails.
     ///
     /// # Cancel safety
     ///
-    /// As a crash: the next start goes on where this one was.
+    /// Equivalent to a crash: the rotation resumes after the next start.
     pub async fn run(self) -> Result<(), ClusterError> {
         let mut index = self.applied.index();
         loop {
             index.borrow_and_update();
-            let wait = match self.look().await {
+            let wait = match self.advance().await {
                 Ok(waits) => waits,
-                Err(ClusterError::Db(error)) if error.is_no_room() => {
+                Err(ClusterError::Db(error)) if error.is_no_space() => {
                     tracing::warn!("waiting for disk space to store this node's new certificate");
-                    Wait::Retry
+                    WaitFor::Retry
                 }
                 Err(error @ (ClusterError::Identity(_) | ClusterError::Transport(_))) => {
                     tracing::error!(%error, "cannot install this node's new certificate");
-                    Wait::Retry
+                    WaitFor::Retry
                 }
                 Err(error) => return Err(error),
             };
             let ended = match wait {
-                Wait::No => false,
-                Wait::News => index.changed().await.is_err(),
-                Wait::Retry => {
-                    tokio::time::sleep(RETRY).await;
+                WaitFor::Nothing => false,
+                WaitFor::NextEntry => index.changed().await.is_err(),
+                WaitFor::Retry => {
+                    tokio::time::sleep(RETRY_DELAY).await;
                     false
                 }
             };
@@ -130,55 +130,58 @@ impl RenewalKeeper {
         }
     }
 
-    async fn look(&self) -> Result<Wait, ClusterError> {
-        let Some(held) = self.identity.lock().held() else { return Ok(Wait::News) };
-        let (step, over) = {
+    async fn advance(&self) -> Result<WaitFor, ClusterError> {
+        let Some(installed) = self.identity.lock().installed_cas() else { return Ok(WaitFor::NextEntry) };
+        let (step, completed_phase) = {
             let applied = self.applied.read();
-            let Some(state) = &applied.control else { return Ok(Wait::News) };
+            let Some(state) = &applied.control else { return Ok(WaitFor::NextEntry) };
             let rotation = state.later.certificates.rotation.as_ref();
-            let over = rotation.filter(|_| state.certificates_wait_for().is_empty());
-            (next_step(&held, state, self.me), over.map(|rotation| (rotation.since, rotation.phase)))
+            let completed_phase = rotation.filter(|_| state.rotation_unconfirmed_members().is_empty());
+            (
+                next_step(&installed, state, self.me),
+                completed_phase.map(|rotation| (rotation.since, rotation.phase)),
+            )
         };
-        match (step, over) {
-            (Step::Rest, Some((rotation, phase))) if self.writer.leader() == Some(self.me) => {
+        match (step, completed_phase) {
+            (RotationStep::Idle, Some((rotation, phase))) if self.writer.leader() == Some(self.me) => {
                 Ok(self.write(CertificateChange::End { rotation, phase }).await)
             }
-            // Another node leads, or nobody: who will, may be known before the next entry is.
-            (Step::Rest, Some(_)) => Ok(Wait::Retry),
-            (Step::Rest, None) => Ok(Wait::News),
-            (Step::Confirm(rotation, phase), _) => {
+            // This node is not the leader, but leadership may change before the next entry arrives.
+            (RotationStep::Idle, Some(_)) => Ok(WaitFor::Retry),
+            (RotationStep::Idle, None) => Ok(WaitFor::NextEntry),
+            (RotationStep::Confirm(rotation, phase), _) => {
                 let fingerprint = Digest(self.identity.lock().newest_fingerprint()?);
                 let confirm = CertificateChange::Confirm { rotation, phase, node: self.me, fingerprint };
                 Ok(self.write(confirm).await)
             }
             (step, _) => {
-                self.take(step).await?;
-                Ok(Wait::No)
+                self.execute(step).await?;
+                Ok(WaitFor::Nothing)
             }
         }
     }
 
-    /// Does a step that is for this node alone.
-    async fn take(&self, step: Step) -> Result<(), ClusterError> {
+    /// Executes a step that involves only this node.
+    async fn execute(&self, step: RotationStep) -> Result<(), ClusterError> {
         let (identity, me) = (self.identity.clone(), self.me);
-        let renews = matches!(step, Step::Switch | Step::Retire);
+        let renews = matches!(step, RotationStep::Switch | RotationStep::Retire);
         let credentials = blocking(move || {
             let mut identity = identity.lock();
             match &step {
-                Step::Rest | Step::Confirm(..) => {}
-                Step::Introduce(next) => {
+                RotationStep::Idle | RotationStep::Confirm(..) => {}
+                RotationStep::Introduce(next) => {
                     let (ca, key) = (ClusterCa::from_pem(&next.certificate, &next.key)?, NodeKey::create()?);
-                    let signed = ca.sign(me, &key.request()?)?;
+                    let signed = ca.sign(me, &key.signing_request()?)?;
                     identity.introduce(&key, signed)?;
                     tracing::info!(
                         "obtained a certificate from the new CA; trusting both the old and the new CA"
                     );
                 }
-                Step::Switch => {
-                    identity.show_coming()?;
+                RotationStep::Switch => {
+                    identity.present_pending()?;
                     tracing::info!("switched to the new node certificate");
                 }
-                Step::Retire => {
+                RotationStep::Retire => {
                     identity.retire()?;
                     tracing::info!("stopped trusting the old CA");
                 }
@@ -194,30 +197,28 @@ impl RenewalKeeper {
         Ok(())
     }
 
-    async fn write(&self, change: CertificateChange) -> Wait {
+    async fn write(&self, change: CertificateChange) -> WaitFor {
         let command = ControlCommand::Certificates(Box::new(change)).by(Author::Node(self.me));
         match self.writer.write(command).await.map(|reply| reply.outcome) {
-            Ok(Ok(_)) => Wait::No,
-            Ok(Err(refused)) => {
-                tracing::debug!(%refused, "certificate rotation step was rejected");
-                Wait::Retry
+            Ok(Ok(_)) => WaitFor::Nothing,
+            Ok(Err(rejection)) => {
+                tracing::debug!(refused = %rejection, "certificate rotation step was rejected");
+                WaitFor::Retry
             }
             Err(error) => {
                 tracing::info!(%error, "cannot commit certificate rotation step; retrying");
-                Wait::Retry
+                WaitFor::Retry
             }
         }
     }
 }
 
-/// For what to wait before the next look.
+/// The condition to wait for before checking the rotation again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wait {
-    /// Nothing.
-    No,
-    /// The next entry.
-    News,
-    /// A little.
+enum WaitFor {
+    Nothing,
+    NextEntry,
+    /// A short delay.
     Retry,
 }
 
@@ -228,19 +229,20 @@ mod tests {
     use shardloom_sharding::ids::Term;
 
     use super::*;
-    use shardloom_control::{Founding, Rotation};
+    use shardloom_control::{BootstrapConfig, Rotation};
 
-    fn authority(name: &str) -> Authority {
-        Authority { certificate: name.into(), key: String::new() }
+    fn authority(name: &str) -> CertificateAuthority {
+        CertificateAuthority { certificate: name.into(), key: String::new() }
     }
 
-    /// A control state with this authority in force, the founding's where it is "first", and this rotation.
-    fn state(in_force: &str, rotation: Option<(RotationPhase, &str)>) -> ControlState {
+    /// Builds a control state with the given current CA and rotation. The CA named "first" is the bootstrap
+    /// CA.
+    fn state(current_ca: &str, rotation: Option<(RotationPhase, &str)>) -> ControlState {
         let mut state = None;
-        let founding = Founding { ca_certificate: "first".into(), ..Founding::example() };
+        let founding = BootstrapConfig { ca_certificate: "first".into(), ..BootstrapConfig::example() };
         ControlState::apply(&mut state, 1, Term(1), ControlCommand::Found(Box::new(founding))).0.unwrap();
         let mut state = state.unwrap();
-        state.later.certificates.in_force = (in_force != "first").then(|| authority(in_force));
+        state.later.certificates.in_force = (current_ca != "first").then(|| authority(current_ca));
         state.later.certificates.rotation = rotation.map(|(phase, next)| Rotation {
             since: 5,
             phase,
@@ -250,54 +252,63 @@ mod tests {
         state
     }
 
-    fn held(own: &str, coming: Option<(&str, bool)>) -> Held {
-        Held { ca_pem: own.into(), coming: coming.map(|(ca, shown)| (ca.to_owned(), shown)) }
+    fn held(own: &str, pending: Option<(&str, bool)>) -> InstalledCas {
+        InstalledCas {
+            ca_pem: own.into(),
+            pending: pending.map(|(ca, presented)| (ca.to_owned(), presented)),
+        }
     }
 
     use RotationPhase::{Introduce, Retire, Switch};
 
     #[test]
-    fn a_node_takes_each_step_once_and_then_says_so() {
+    fn steps_run_once_then_confirm() {
         let me = NodeId(1);
         let introduce = state("first", Some((Introduce, "next")));
-        assert_eq!(next_step(&held("first", None), &introduce, me), Step::Introduce(authority("next")));
+        assert_eq!(
+            next_step(&held("first", None), &introduce, me),
+            RotationStep::Introduce(authority("next"))
+        );
         let ready = held("first", Some(("next", false)));
-        assert_eq!(next_step(&ready, &introduce, me), Step::Confirm(5, Introduce));
+        assert_eq!(next_step(&ready, &introduce, me), RotationStep::Confirm(5, Introduce));
         let switch = state("first", Some((Switch, "next")));
-        assert_eq!(next_step(&ready, &switch, me), Step::Switch);
-        let shown = held("first", Some(("next", true)));
-        assert_eq!(next_step(&shown, &switch, me), Step::Confirm(5, Switch));
+        assert_eq!(next_step(&ready, &switch, me), RotationStep::Switch);
+        let presented = held("first", Some(("next", true)));
+        assert_eq!(next_step(&presented, &switch, me), RotationStep::Confirm(5, Switch));
         let retire = state("next", Some((Retire, "next")));
-        assert_eq!(next_step(&shown, &retire, me), Step::Retire);
-        assert_eq!(next_step(&held("next", None), &retire, me), Step::Confirm(5, Retire));
+        assert_eq!(next_step(&presented, &retire, me), RotationStep::Retire);
+        assert_eq!(next_step(&held("next", None), &retire, me), RotationStep::Confirm(5, Retire));
         let mut confirmed = retire.clone();
         confirmed.later.certificates.rotation.as_mut().unwrap().confirmed.insert(me, Digest([0; 32]));
-        assert_eq!(next_step(&held("next", None), &confirmed, me), Step::Rest);
-        assert_eq!(next_step(&held("next", None), &state("next", None), me), Step::Rest);
+        assert_eq!(next_step(&held("next", None), &confirmed, me), RotationStep::Idle);
+        assert_eq!(next_step(&held("next", None), &state("next", None), me), RotationStep::Idle);
     }
 
     #[test]
-    fn an_old_state_undoes_nothing_and_one_that_is_far_ahead_is_caught_up_with() {
+    fn handles_stale_and_newer_states() {
         let me = NodeId(1);
         let done = held("next", None);
-        let begun = held("first", Some(("next", true)));
-        assert_eq!(next_step(&done, &state("first", None), me), Step::Rest);
-        assert_eq!(next_step(&begun, &state("first", None), me), Step::Rest);
-        for held in [&done, &begun] {
-            // That is refused, if the phase has ended.
-            let step = next_step(held, &state("first", Some((Introduce, "next"))), me);
-            assert_eq!(step, Step::Confirm(5, Introduce));
+        let started = held("first", Some(("next", true)));
+        assert_eq!(next_step(&done, &state("first", None), me), RotationStep::Idle);
+        assert_eq!(next_step(&started, &state("first", None), me), RotationStep::Idle);
+        for installed in [&done, &started] {
+            // The confirmation is rejected if the phase has ended.
+            let step = next_step(installed, &state("first", Some((Introduce, "next"))), me);
+            assert_eq!(step, RotationStep::Confirm(5, Introduce));
         }
-        assert_eq!(next_step(&held("third", None), &state("first", Some((Switch, "next"))), me), Step::Rest);
-        // It was down while the rotation ended and another began.
+        assert_eq!(
+            next_step(&held("third", None), &state("first", Some((Switch, "next"))), me),
+            RotationStep::Idle
+        );
+        // The node was down while this rotation ended and another started.
         let third = state("next", Some((Introduce, "third")));
-        assert_eq!(next_step(&begun, &third, me), Step::Retire);
-        assert_eq!(next_step(&done, &third, me), Step::Introduce(authority("third")));
+        assert_eq!(next_step(&started, &third, me), RotationStep::Retire);
+        assert_eq!(next_step(&done, &third, me), RotationStep::Introduce(authority("third")));
     }
 
     #[test]
-    fn who_is_no_member_rests() {
+    fn non_member_is_idle() {
         let introduce = state("first", Some((Introduce, "next")));
-        assert_eq!(next_step(&held("first", None), &introduce, NodeId(9)), Step::Rest);
+        assert_eq!(next_step(&held("first", None), &introduce, NodeId(9)), RotationStep::Idle);
     }
 }

@@ -1,4 +1,5 @@
-//! Which builds the members run, and which levels of formats these read: asked for, since what somebody else says of a node proves nothing.
+//! Fetches each member's build and supported format levels. Members are queried directly, because second-hand
+//! information about a node proves nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,124 +8,117 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use shardloom_protocol::envelope::{self, EnvelopeError, Kind};
+use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::NodeId;
 
 use crate::formats::highest;
 use crate::nodes::peers::Peers;
-use crate::raft::Applied;
-use shardloom_control::level::{LEVEL_MIN, Level};
+use crate::raft::SharedAppliedState;
+use shardloom_control::level::{FormatLevel, LEVEL_MIN};
 
-/// How long a member may take to answer: it has to look nothing up.
-const ANSWER_WAIT: Duration = Duration::from_millis(500);
+/// Short, because the member needs no lookup to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a node says of its build.
+/// A node's description of its own build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Build {
-    /// The oldest level of formats that it reads.
-    pub lowest: Level,
-    /// The newest.
-    pub highest: Level,
-    /// Its version, for people.
+    /// The oldest format level that the build reads.
+    pub lowest: FormatLevel,
+    /// The newest format level that the build reads.
+    pub highest: FormatLevel,
+    /// The version, for display.
     pub version: String,
 }
 
 impl Build {
-    /// This one.
-    pub fn this() -> Build {
+    /// Returns the running build.
+    pub fn current() -> Build {
         Build { lowest: LEVEL_MIN, highest: highest(), version: env!("CARGO_PKG_VERSION").to_owned() }
     }
 }
 
-/// What is known of the build of a member.
+/// The result of querying a member for its build.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberBuild {
-    /// What it says.
-    Told(Build),
-    /// It does not answer.
-    Silent,
+    Reported(Build),
+    Unreachable,
 }
 
 impl MemberBuild {
-    /// Whether it has proven that it reads this level.
-    pub fn reads(&self, level: Level) -> bool {
+    /// Returns whether the member has confirmed that it can read `level`.
+    pub fn supports(&self, level: FormatLevel) -> bool {
         match self {
-            MemberBuild::Told(build) => (build.lowest..=build.highest).contains(&level),
-            MemberBuild::Silent => false,
+            MemberBuild::Reported(build) => (build.lowest..=build.highest).contains(&level),
+            MemberBuild::Unreachable => false,
         }
     }
 }
 
-/// Which builds hold a level back, for people.
-pub fn held_back_by(builds: &BTreeMap<NodeId, MemberBuild>, level: Level) -> Vec<String> {
-    let holding = builds.iter().filter(|(_, build)| !build.reads(level)).map(|(node, build)| match build {
-        MemberBuild::Told(build) => {
-            format!("node {node} supports formats up to {} ({})", build.highest, build.version)
-        }
-        MemberBuild::Silent => format!("node {node} is unreachable"),
-    });
-    holding.collect()
+/// Describes the members that block `level`, for display.
+pub fn describe_blockers(builds: &BTreeMap<NodeId, MemberBuild>, level: FormatLevel) -> Vec<String> {
+    let blockers =
+        builds.iter().filter(|(_, build)| !build.supports(level)).map(|(node, build)| match build {
+            MemberBuild::Reported(build) => {
+                format!("node {node} supports formats up to {} ({})", build.highest, build.version)
+            }
+            MemberBuild::Unreachable => format!("node {node} is unreachable"),
+        });
+    blockers.collect()
 }
 
-/// Asks members for their builds.
-pub struct Builds {
+/// Queries members for their builds.
+pub struct BuildFetcher {
     peers: Arc<Peers>,
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
 }
 
-impl Builds {
-    /// Asks the members in `applied` over `peers`.
-    pub fn new(peers: Arc<Peers>, applied: Arc<Applied>) -> Builds {
-        Builds { peers, applied }
+impl BuildFetcher {
+    pub fn new(peers: Arc<Peers>, applied: Arc<SharedAppliedState>) -> BuildFetcher {
+        BuildFetcher { peers, applied }
     }
 
-    /// Asks all members, those that are down included.
-    pub async fn of_all(&self) -> BTreeMap<NodeId, MemberBuild> {
+    /// Queries all members, including any that are down.
+    pub async fn fetch_all(&self) -> BTreeMap<NodeId, MemberBuild> {
         let members: Vec<NodeId> = {
             let applied = self.applied.read();
             applied.control.iter().flat_map(|state| state.members.keys().copied()).collect()
         };
-        self.of(members).await
+        self.fetch(members).await
     }
 
-    /// Asks these members.
-    pub async fn of(&self, members: Vec<NodeId>) -> BTreeMap<NodeId, MemberBuild> {
-        let asked = members.into_iter().map(|node| async move { (node, self.ask(node).await) });
-        join_all(asked).await.into_iter().collect()
+    pub async fn fetch(&self, members: Vec<NodeId>) -> BTreeMap<NodeId, MemberBuild> {
+        let requests = members.into_iter().map(|node| async move { (node, self.fetch_one(node).await) });
+        join_all(requests).await.into_iter().collect()
     }
 
-    async fn ask(&self, node: NodeId) -> MemberBuild {
+    async fn fetch_one(&self, node: NodeId) -> MemberBuild {
         if node == self.peers.me() {
-            return MemberBuild::Told(Build::this());
+            return MemberBuild::Reported(Build::current());
         }
-        let Ok(body) = envelope::encode(Kind::Build, &()) else { return MemberBuild::Silent };
-        match self.peers.request_control(node, body, ANSWER_WAIT).await {
-            Ok(answer) => match envelope::decode(Kind::BuildReply, &answer) {
-                Ok(build) => MemberBuild::Told(build),
+        let Ok(body) = envelope::encode(MessageKind::Build, &()) else { return MemberBuild::Unreachable };
+        match self.peers.request_control(node, body, RESPONSE_TIMEOUT).await {
+            Ok(answer) => match envelope::decode(MessageKind::BuildReply, &answer) {
+                Ok(build) => MemberBuild::Reported(build),
                 Err(error) => {
                     tracing::debug!(%node, %error, "cannot decode a node's build information");
-                    MemberBuild::Silent
+                    MemberBuild::Unreachable
                 }
             },
             Err(error) => {
                 tracing::debug!(%node, %error, "cannot fetch a node's build information");
-                MemberBuild::Silent
+                MemberBuild::Unreachable
             }
         }
     }
 }
 
-/// Answers a member that asks for this node's build.
-///
-/// # Errors
-///
-/// The bytes are no such question.
-pub fn answer(body: &Bytes) -> Result<Bytes, EnvelopeError> {
-    let () = envelope::decode(Kind::Build, body)?;
-    envelope::encode(Kind::BuildReply, &Build::this())
+/// Handles a member's request for this node's build.
+pub fn handle_request(body: &Bytes) -> Result<Bytes, EnvelopeError> {
+    let () = envelope::decode(MessageKind::Build, body)?;
+    envelope::encode(MessageKind::BuildReply, &Build::current())
 }
 
-impl std::fmt::Debug for Builds {
+impl std::fmt::Debug for BuildFetcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Builds").finish_non_exhaustive()
     }
@@ -135,28 +129,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_question_and_the_answer_are_pinned() {
-        let question = envelope::encode(Kind::Build, &()).unwrap();
-        assert_eq!(&question[..], b"SL\x01\x0f");
-        let build = Build { lowest: Level(1), highest: Level(2), version: "0.1.0".into() };
-        let answer = envelope::encode(Kind::BuildReply, &build).unwrap();
+    fn encoding_is_stable() {
+        let request = envelope::encode(MessageKind::Build, &()).unwrap();
+        assert_eq!(&request[..], b"SL\x01\x0f");
+        let build = Build { lowest: FormatLevel(1), highest: FormatLevel(2), version: "0.1.0".into() };
+        let answer = envelope::encode(MessageKind::BuildReply, &build).unwrap();
         assert_eq!(&answer[..], b"SL\x01\x10\x01\x02\x050.1.0");
-        assert_eq!(envelope::decode(Kind::BuildReply, &super::answer(&question).unwrap()), Ok(Build::this()));
+        assert_eq!(
+            envelope::decode(MessageKind::BuildReply, &super::handle_request(&request).unwrap()),
+            Ok(Build::current())
+        );
     }
 
     #[test]
-    fn who_holds_a_level_back_is_named_with_what_it_runs() {
-        let told = |highest| Build { lowest: Level(1), highest: Level(highest), version: "0.1.0".into() };
+    fn blockers_are_listed_with_versions() {
+        let build = |highest| Build {
+            lowest: FormatLevel(1),
+            highest: FormatLevel(highest),
+            version: "0.1.0".into(),
+        };
         let builds = BTreeMap::from([
-            (NodeId(1), MemberBuild::Told(told(2))),
-            (NodeId(3), MemberBuild::Silent),
-            (NodeId(4), MemberBuild::Told(told(3))),
+            (NodeId(1), MemberBuild::Reported(build(2))),
+            (NodeId(3), MemberBuild::Unreachable),
+            (NodeId(4), MemberBuild::Reported(build(3))),
         ]);
-        assert_eq!(held_back_by(&builds, Level(2)), ["node 0000000000000003 is unreachable"]);
+        assert_eq!(describe_blockers(&builds, FormatLevel(2)), ["node 0000000000000003 is unreachable"]);
         assert_eq!(
-            held_back_by(&builds, Level(3))[0],
+            describe_blockers(&builds, FormatLevel(3))[0],
             "node 0000000000000001 supports formats up to level 2 (0.1.0)"
         );
-        assert_eq!(held_back_by(&builds, Level(1)), ["node 0000000000000003 is unreachable"]);
+        assert_eq!(describe_blockers(&builds, FormatLevel(1)), ["node 0000000000000003 is unreachable"]);
     }
 }

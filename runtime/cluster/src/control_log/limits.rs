@@ -1,8 +1,8 @@
 //! Limits on the control log and the control state, checked before an entry is proposed.
 //!
 //! Every node must store each committed entry and snapshot the resulting state, and stops if it cannot. So
-//! the leader first applies a command to a copy of its state, and judges it by its effect. A command that
-//! adds no versions, secrets or members always passes, so a full cluster can still be operated and emptied.
+//! the leader first applies a command to a copy of its state, and checks the result. A command that adds no
+//! versions, secrets or members always passes, so a full cluster can still be operated and emptied.
 //!
 //! The check is not part of applying an entry, which must give the same result on every build. Entries whose
 //! outcome the leader does not know yet, such as those of its predecessor, can overshoot a limit slightly.
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::{ControlCommand, ControlState};
 use shardloom_sharding::ids::Term;
 use tokio::sync::{Mutex, MutexGuard};
@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::ClusterError;
 use crate::blocking::blocking;
 use crate::formats::encoded_bytes;
-use crate::raft::{Applied, SnapshotStore};
+use crate::raft::{SharedAppliedState, SnapshotStore};
 
 /// The largest command, in bytes. A follower writes it to its write-ahead log in one submission of at most
 /// 4 MiB, together with the entries before it.
@@ -28,7 +28,7 @@ pub const ENTRY_BYTES_MAX: u64 = 2 << 20;
 /// data that is never rejected, such as the shard map and the audit log.
 pub const STATE_BYTES_CEILING: u64 = shardloom_store::db::LARGE_BYTES_MAX as u64 / 4;
 /// Below this level the cluster may have members that stop on a snapshot over 64 MiB.
-const LARGE_SNAPSHOTS_SINCE: Level = Level(10);
+const LARGE_SNAPSHOTS_SINCE: FormatLevel = FormatLevel(10);
 /// The size limit for such a cluster, in bytes, with headroom for a full audit log.
 const LEGACY_STATE_BYTES_MAX: u64 = 56 << 20;
 /// The minimum interval between two measurements for metrics and warnings. Each walks the whole state.
@@ -37,7 +37,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// Limits on the control state. The leader's values apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ControlLimits {
-    /// Bytes of a snapshot. Every node holds the state in memory, and receives it whole when it joins.
+    /// The snapshot size. Every node holds the state in memory, and receives all of it on joining.
     pub state_bytes_max: u64,
     /// Deployed workloads. Every node rebuilds its view of all of them after each change.
     pub workloads_max: u64,
@@ -51,12 +51,11 @@ impl Default for ControlLimits {
     }
 }
 
-/// How much of its limits the control state uses.
+/// The control state's usage of its limits.
 #[derive(Clone, Copy, Debug)]
 pub struct ControlUsage {
     /// Bytes of the state at the last measurement.
     pub state_bytes: u64,
-    /// Deployed workloads.
     pub workloads: u64,
     /// This node's limits, at the cluster's format level.
     pub limits: ControlLimits,
@@ -82,14 +81,14 @@ pub(crate) enum LimitError {
 }
 
 impl ControlLimits {
-    fn at(self, level: Level) -> ControlLimits {
+    fn for_level(self, level: FormatLevel) -> ControlLimits {
         let ceiling =
             if level < LARGE_SNAPSHOTS_SINCE { LEGACY_STATE_BYTES_MAX } else { STATE_BYTES_CEILING };
         ControlLimits { state_bytes_max: self.state_bytes_max.min(ceiling), ..self }
     }
 
     fn check(self, before: &ControlState, after: &ControlState) -> Result<(), LimitError> {
-        let limits = self.at(before.level());
+        let limits = self.for_level(before.level());
         if after.members.len() > before.members.len() && after.members.len() as u64 > limits.members_max {
             return Err(LimitError::Members(limits.members_max));
         }
@@ -121,22 +120,24 @@ fn adds_user_data(before: &ControlState, after: &ControlState) -> bool {
     user_bytes(after, before) > user_bytes(before, after)
 }
 
-/// Bytes of versions, secrets and pending restores, except for workloads that are the same in `other`. The
-/// versions that a conversion holds count as well, so aborting it adds nothing.
+/// Returns the size of versions, secrets and pending restores, excluding workloads that are unchanged in
+/// `other`. Versions held by a conversion are included, so that aborting it adds nothing.
 fn user_bytes(state: &ControlState, other: &ControlState) -> u64 {
     let changed = state.workloads.iter().filter(|(name, workload)| {
         other.workloads.get(*name).is_none_or(|other| other.activation != workload.activation)
     });
-    let versions = changed.flat_map(|(_, workload)| workload.kept()).map(|kept| encoded_bytes(&kept.spec));
+    let versions = changed
+        .flat_map(|(_, workload)| workload.retained_versions())
+        .map(|version| encoded_bytes(&version.spec));
     let secrets = state.level_8.secrets.all().map(|secret| secret.sealed.bytes.len() as u64);
     let restored = state.level_4.restores.under_way.iter().flat_map(|restore| &restore.names);
     let held = state.admin_operations.converting().flat_map(|(_, original)| &original.versions);
-    let held = held.map(|kept| encoded_bytes(&kept.spec));
+    let held = held.map(|version| encoded_bytes(&version.spec));
     versions.chain(held).chain(secrets).chain(restored.map(|name| encoded_bytes(&name))).sum()
 }
 
-/// The state that a command would produce, if it adds anything that is limited.
-fn grown(before: &ControlState, index: u64, command: ControlCommand) -> Option<ControlState> {
+/// Returns the state that a command would produce, if the command adds anything that is limited.
+fn state_if_grown(before: &ControlState, index: u64, command: ControlCommand) -> Option<ControlState> {
     let mut after = Some(before.clone());
     ControlState::apply(&mut after, index, Term(0), command).0.ok()?;
     after.filter(|after| after.members.len() > before.members.len() || adds_user_data(before, after))
@@ -146,14 +147,14 @@ fn grown(before: &ControlState, index: u64, command: ControlCommand) -> Option<C
 #[derive(Debug)]
 pub struct Quota {
     limits: ControlLimits,
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
     /// Held from the check of a command that adds data until it is applied, so the next check sees it.
     growth: Mutex<()>,
     state_bytes: AtomicU64,
 }
 
 impl Quota {
-    pub(crate) fn new(limits: ControlLimits, applied: Arc<Applied>) -> Quota {
+    pub(crate) fn new(limits: ControlLimits, applied: Arc<SharedAppliedState>) -> Quota {
         Quota { limits, applied, growth: Mutex::new(()), state_bytes: AtomicU64::new(0) }
     }
 
@@ -188,18 +189,18 @@ impl Quota {
         blocking(move || {
             let state = applied.read().clone();
             let (before, index) = (state.control?, state.last?.index + 1);
-            grown(&before, index, command).map(|after| inspect(&before, &after))
+            state_if_grown(&before, index, command).map(|after| inspect(&before, &after))
         })
         .await
     }
 
-    /// The current usage. The size lags by a few seconds at most.
+    /// Returns the current usage. The size lags by a few seconds at most.
     pub fn usage(&self) -> ControlUsage {
         let applied = self.applied.read();
         ControlUsage {
             state_bytes: self.state_bytes.load(Ordering::Relaxed),
             workloads: applied.control.as_ref().map_or(0, |state| state.workloads.len() as u64),
-            limits: self.limits.at(applied.level()),
+            limits: self.limits.for_level(applied.level()),
         }
     }
 

@@ -1,6 +1,6 @@
-//! Writing to the control log: by whom, and only what the build of every member reads.
+//! Writes to the control log, restricted to commands that every member's build can read.
 
 pub mod builds;
+pub mod level_raiser;
 pub mod limits;
-pub mod raising;
 pub mod writer;

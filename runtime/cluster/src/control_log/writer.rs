@@ -1,4 +1,4 @@
-//! Writing to the control log through any node: here if this node leads, else through the leader.
+//! Writes to the control log from any node. Followers forward writes to the leader.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -6,123 +6,123 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use openraft::error::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
-use shardloom_protocol::envelope::{self, Kind};
+use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::Delivery;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::control_log::builds::{self, Builds};
+use crate::control_log::builds::{self, BuildFetcher};
 use crate::control_log::limits::{Quota, limit_entry};
 use crate::nodes::peers::Peers;
-use crate::raft::{Applied, HeartbeatLedger, Raft, WritePause};
-use shardloom_control::level::Level;
+use crate::raft::{HeartbeatLedger, Raft, SharedAppliedState, WritePause};
+use shardloom_control::level::FormatLevel;
 use shardloom_control::{ControlCommand, ControlReply};
 
-/// How long a write may take, elections included.
-pub const WRITE_WAIT: Duration = Duration::from_secs(10);
-/// Heartbeats that a quorum may miss before a leader takes nothing more: it would be written once the others are
-/// back, when whoever asked for it has long given up. With the default, two seconds.
+/// Time allowed for a write, including elections.
+pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Heartbeats that a quorum may miss before the leader rejects writes. Otherwise a write would commit when
+/// the quorum returns, long after its client gave up. Two seconds with the default timing.
 const HEARTBEATS_MISSED_MAX: u32 = 20;
-/// How long the level of formats takes to rise at most once all nodes read more: the leader looks each second.
-pub const RISES_WITHIN: Duration = Duration::from_secs(5);
-/// How long to wait before asking again who leads.
+/// The maximum time for the format level to rise once all nodes support a higher one. The leader checks every
+/// second.
+pub const LEVEL_RAISE_MAX: Duration = Duration::from_secs(5);
+/// Interval between checks for a leader.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
-/// Why a command was not written. Encoded by position: new ones are only ever added at the end, and never sent to who may not know them.
+/// An error writing a command. Variants are encoded by position, so add new ones only at the end, and never
+/// send them to a node that may not know them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum WriteError {
-    /// Nobody leads: nothing was written.
+    /// There is no leader. Nothing was written.
     #[error("the cluster has no leader: a majority of the voters cannot be reached")]
     NoLeader,
-    /// This node does not lead; that one may.
     #[error("this node is not the leader")]
     NotLeader {
-        /// Who does, as far as it knows.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// It may or may not be written.
+    /// The command may or may not have been committed.
     #[error("the change may or may not have been committed: {0}")]
     Unknown(String),
-    /// The cluster is not at the level of formats yet that the command needs: nothing was written.
+    /// The command requires a higher format level than the cluster has. Nothing was written.
     #[error(
         "this operation requires format {needs}, but the cluster stays at {active} until every \
          node reports support for a higher level{}: upgrade all nodes, wait a moment, and retry",
-        waiting_for(held_back_by)
+        format_blockers(held_back_by)
     )]
     LevelAhead {
-        /// What it needs.
-        needs: Level,
-        /// Where the cluster is.
-        active: Level,
-        /// Which nodes it waits for, for people.
+        /// The required level.
+        needs: FormatLevel,
+        /// The cluster's current level.
+        active: FormatLevel,
+        /// The nodes that block the level, for display.
         held_back_by: String,
     },
 }
 
-fn waiting_for(held_back_by: &str) -> String {
+fn format_blockers(held_back_by: &str) -> String {
     if held_back_by.is_empty() { String::new() } else { format!(" ({held_back_by})") }
 }
 
-/// Writes commands.
+/// Writes commands to the control log.
 #[derive(Clone)]
-pub struct Writer {
+pub struct ControlWriter {
     raft: Raft,
     pause: WritePause,
     peers: Arc<Peers>,
-    applied: Arc<Applied>,
-    builds: Arc<Builds>,
+    applied: Arc<SharedAppliedState>,
+    builds: Arc<BuildFetcher>,
     ledger: Arc<HeartbeatLedger>,
     quota: Arc<Quota>,
 }
 
-impl Writer {
-    /// Writes through `raft`, once `pause` is over, or, over `peers`, through the leader. What the cluster is not
-    /// ready for is refused, by what `builds` tells.
+impl ControlWriter {
+    /// Creates a writer that proposes to `raft` once `pause` is over, or forwards to the leader over `peers`.
+    /// `builds` is consulted when a command requires a higher format level.
     pub fn new(
         (raft, pause): (Raft, WritePause),
         peers: Arc<Peers>,
-        applied: Arc<Applied>,
-        builds: Arc<Builds>,
+        applied: Arc<SharedAppliedState>,
+        builds: Arc<BuildFetcher>,
         ledger: Arc<HeartbeatLedger>,
         quota: Arc<Quota>,
-    ) -> Writer {
-        Writer { raft, pause, peers, applied, builds, ledger, quota }
+    ) -> ControlWriter {
+        ControlWriter { raft, pause, peers, applied, builds, ledger, quota }
     }
 
-    /// The limits that commands are checked against.
+    /// Returns the limits that commands are checked against.
     pub fn quota(&self) -> &Arc<Quota> {
         &self.quota
     }
 
-    /// The leader as far as this node knows.
+    /// Returns the leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.raft.metrics().borrow().current_leader
     }
 
-    /// Writes a command and waits until it is applied here, so that this node's view shows it.
+    /// Writes a command and waits until it is applied locally, so that this node's state reflects it.
     ///
-    /// # Errors
-    ///
-    /// [`WriteError::NoLeader`], [`WriteError::LevelAhead`]: nothing was written. [`WriteError::Unknown`]: nobody knows.
+    /// After [`WriteError::NoLeader`] or [`WriteError::LevelAhead`], nothing was written. After
+    /// [`WriteError::Unknown`], the outcome is unknown.
     ///
     /// # Cancel safety
     ///
-    /// Dropped before the end, the command may or may not be written.
+    /// If cancelled, the command may or may not be written.
     pub async fn write(&self, command: ControlCommand) -> Result<ControlReply, WriteError> {
-        let deadline = Instant::now() + WRITE_WAIT;
-        // Before the leader sees it: an older build could not read it.
+        let deadline = Instant::now() + WRITE_TIMEOUT;
+        // Check before forwarding, because a leader with an older build could not decode the command.
         self.check_level(&command).await?;
         let command = limit_entry(command);
         loop {
             let result = match self.leader() {
-                Some(leader) if leader == self.peers.me() => self.write_here(command.clone()).await,
-                Some(leader) => self.write_through(leader, &command, deadline).await,
+                Some(leader) if leader == self.peers.me() => self.write_as_leader(command.clone()).await,
+                Some(leader) => self.forward_to_leader(leader, &command, deadline).await,
                 None => Err(WriteError::NoLeader),
             };
             match result {
-                // Nobody sends the log to a node that is removed.
-                Ok(reply) if command.removes() == Some(self.peers.me()) => return Ok(reply),
+                // A removed node no longer receives the log.
+                Ok(reply) if command.removed_member() == Some(self.peers.me()) => return Ok(reply),
                 Ok(reply) => {
                     self.wait_applied(reply.index, deadline).await?;
                     return Ok(reply);
@@ -134,22 +134,20 @@ impl Writer {
         }
     }
 
-    /// Writes a command if this node leads. What is audited is given the time of this node's wall clock.
+    /// Writes a command if this node is the leader. Audited commands are stamped with this node's wall clock.
     /// A command that exceeds a [limit](super::limits) is not written, and its outcome is a rejection.
     ///
-    /// # Errors
-    ///
-    /// As [`Writer::write`]; [`WriteError::NotLeader`] if another node leads.
-    pub async fn write_here(&self, command: ControlCommand) -> Result<ControlReply, WriteError> {
+    /// Fails like [`ControlWriter::write`], or with [`WriteError::NotLeader`] if another node is the leader.
+    pub async fn write_as_leader(&self, command: ControlCommand) -> Result<ControlReply, WriteError> {
         self.check_level(&command).await?;
         // The wait is for earlier writes, which take this long only if the leader has lost its quorum.
-        let admitted = tokio::time::timeout(WRITE_WAIT, self.quota.admit(command)).await;
+        let admitted = tokio::time::timeout(WRITE_TIMEOUT, self.quota.admit(command)).await;
         let (command, _guard) = admitted.map_err(|_| WriteError::NoLeader)?;
-        self.pause.over().await;
-        if !self.is_followed() {
+        self.pause.wait_until_resumed().await;
+        if !self.has_recent_quorum() {
             return Err(WriteError::NoLeader);
         }
-        match self.raft.client_write(dated(command)).await {
+        match self.raft.client_write(with_timestamp(command)).await {
             Ok(response) => Ok(response.data),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(WriteError::NotLeader { leader: forward.leader_id })
@@ -158,30 +156,30 @@ impl Writer {
         }
     }
 
-    /// Whether a quorum has lately heard this node, if it leads.
-    fn is_followed(&self) -> bool {
+    /// Returns false if this node is the leader and no quorum has acknowledged it recently.
+    fn has_recent_quorum(&self) -> bool {
         let (now, metrics) = (clock::now(), self.raft.metrics());
         let metrics = metrics.borrow();
         if metrics.current_leader != Some(self.peers.me()) {
-            // Who leads is said by raft itself.
+            // Leave it to Raft to report the leader.
             return true;
         }
         let voters = metrics.membership_config.membership().get_joint_config();
-        let heard = self.ledger.quorum_sent_at(metrics.current_term, voters, now);
+        let acked_at = self.ledger.quorum_sent_at(metrics.current_term, voters, now);
         let missed_max = Duration::from_millis(self.raft.config().heartbeat_interval) * HEARTBEATS_MISSED_MAX;
-        heard.is_some_and(|sent| now.since(sent) <= missed_max)
+        acked_at.is_some_and(|sent| now.since(sent) <= missed_max)
     }
 
-    /// Refuses what not every node can read yet. What is applied here may be old, but the level only rises: where no
-    /// node holds it back, as in a cluster that has just begun, it is waited for.
+    /// Rejects a command that some node cannot read yet. The local state may be stale, but the level only
+    /// rises, so this waits for the level if no node blocks it, as in a newly bootstrapped cluster.
     async fn check_level(&self, command: &ControlCommand) -> Result<(), WriteError> {
-        let (needs, until) = (command.level(), Instant::now() + RISES_WITHIN);
+        let (needs, until) = (command.level(), Instant::now() + LEVEL_RAISE_MAX);
         loop {
             let active = self.applied.read().level();
             if needs <= active {
                 return Ok(());
             }
-            let held_back_by = builds::held_back_by(&self.builds.of_all().await, needs).join(", ");
+            let held_back_by = builds::describe_blockers(&self.builds.fetch_all().await, needs).join(", ");
             if !held_back_by.is_empty() || Instant::now() >= until {
                 return Err(WriteError::LevelAhead { needs, active, held_back_by });
             }
@@ -189,32 +187,28 @@ impl Writer {
         }
     }
 
-    async fn write_through(
+    async fn forward_to_leader(
         &self,
         leader: NodeId,
         command: &ControlCommand,
         deadline: Instant,
     ) -> Result<ControlReply, WriteError> {
         let unknown = |error: &dyn std::fmt::Display| WriteError::Unknown(error.to_string());
-        let body = envelope::encode(Kind::Write, command).map_err(|error| unknown(&error))?;
-        let left = deadline.saturating_duration_since(Instant::now());
-        let reply = match self.peers.request_control(leader, body, left).await {
+        let body = envelope::encode(MessageKind::Write, command).map_err(|error| unknown(&error))?;
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let reply = match self.peers.request_control(leader, body, remaining).await {
             Ok(reply) => reply,
             Err(error) if error.delivery() == Delivery::NotSent => return Err(WriteError::NoLeader),
             Err(error) => return Err(unknown(&error)),
         };
-        envelope::decode::<Result<ControlReply, WriteError>>(Kind::WriteReply, &reply)
+        envelope::decode::<Result<ControlReply, WriteError>>(MessageKind::WriteReply, &reply)
             .map_err(|error| unknown(&error))?
     }
 
-    /// Answers a command that another node sent because it thinks that this one leads.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are no command.
-    pub async fn answer(&self, body: &Bytes) -> Result<Bytes, envelope::EnvelopeError> {
-        let command = envelope::decode(Kind::Write, body)?;
-        envelope::encode(Kind::WriteReply, &self.write_here(command).await)
+    /// Handles a command forwarded by a node that considers this node the leader.
+    pub async fn handle_request(&self, body: &Bytes) -> Result<Bytes, envelope::EnvelopeError> {
+        let command = envelope::decode(MessageKind::Write, body)?;
+        envelope::encode(MessageKind::WriteReply, &self.write_as_leader(command).await)
     }
 
     async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<(), WriteError> {
@@ -229,8 +223,8 @@ impl Writer {
     }
 }
 
-/// The command with the time of this node's wall clock, where it is audited. For the leader.
-pub(crate) fn dated(mut command: ControlCommand) -> ControlCommand {
+/// Stamps an audited command with this node's wall clock. Called on the leader.
+pub(crate) fn with_timestamp(mut command: ControlCommand) -> ControlCommand {
     if let ControlCommand::Audited(audited) = &mut command {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         audited.at_unix_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
@@ -238,7 +232,7 @@ pub(crate) fn dated(mut command: ControlCommand) -> ControlCommand {
     command
 }
 
-impl std::fmt::Debug for Writer {
+impl std::fmt::Debug for ControlWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Writer").field("leader", &self.leader()).finish_non_exhaustive()
     }

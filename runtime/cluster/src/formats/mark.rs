@@ -1,4 +1,5 @@
-//! The highest level of formats that a data directory has seen, in a small file of its own: a build that is too old finds it before anything else.
+//! Records the highest format level that a data directory has seen. It has its own small file, so that an
+//! older build finds it before reading anything else.
 
 use std::fs;
 use std::io;
@@ -8,46 +9,40 @@ use std::sync::{Mutex, PoisonError};
 use shardloom_store::DataDirError;
 use shardloom_store::data_dir::write_durably;
 
-use super::{LEVEL_MIN, Level, NewerBuild, highest};
+use super::{FormatLevel, LEVEL_MIN, NewerBuildError, highest};
 
-/// The file, with the level as a number in it. Level 1 has none.
+/// Contains the level as a number. Absent at level 1.
 const FILE: &str = "formats";
-/// The same once more: a bit that turns over in the one must not keep the node from starting.
+/// A second copy, so that a bit flip in one file does not prevent startup.
 const COPY: &str = "formats.copy";
 
-/// Why a data directory's level cannot be read or raised.
+/// An error reading or raising a data directory's format level.
 #[derive(Debug, thiserror::Error)]
-pub enum MarkError {
-    /// The data is of a newer build.
+pub enum FormatMarkError {
     #[error(transparent)]
-    Newer(#[from] NewerBuild),
-    /// The disk fails.
+    Newer(#[from] NewerBuildError),
     #[error(transparent)]
     Disk(#[from] DataDirError),
 }
 
-/// The highest level that a data directory has seen.
+/// The highest format level that a data directory has seen.
 #[derive(Debug)]
 pub struct FormatMark {
     files: [PathBuf; 2],
-    level: Mutex<Level>,
+    level: Mutex<FormatLevel>,
 }
 
 impl FormatMark {
-    /// Reads the level of a data directory. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// This build is too old for it, or the file cannot be read.
-    pub fn open(data: &Path) -> Result<FormatMark, MarkError> {
+    /// Reads the level of a data directory. Fails if this build is too old for it. Blocks on disk I/O.
+    pub fn open(data: &Path) -> Result<FormatMark, FormatMarkError> {
         let (path, copy) = (data.join(FILE), data.join(COPY));
-        let (told, again) = (read(&path)?, read(&copy)?);
-        let level = match (told, again) {
-            // Whoever writes a level that this build does not read writes both.
-            (Told::Level(level), Told::Level(again)) if level > highest() => level.min(again),
-            (Told::Level(level), _) | (Told::Damaged, Told::Level(level)) => level,
-            (Told::Nothing, _) => LEVEL_MIN,
-            (Told::Damaged, _) => {
+        let (primary, secondary) = (read(&path)?, read(&copy)?);
+        let level = match (primary, secondary) {
+            // A newer build would have written its level to both files.
+            (MarkFile::Level(level), MarkFile::Level(secondary)) if level > highest() => level.min(secondary),
+            (MarkFile::Level(level), _) | (MarkFile::Damaged, MarkFile::Level(level)) => level,
+            (MarkFile::Missing, _) => LEVEL_MIN,
+            (MarkFile::Damaged, _) => {
                 tracing::warn!(
                     path = %path.display(),
                     "format level file is damaged; rebuilding it from the data"
@@ -56,27 +51,23 @@ impl FormatMark {
             }
         };
         if level > highest() {
-            return Err(NewerBuild { what: "this data", level: Some(level) }.into());
+            return Err(NewerBuildError { what: "this data", level: Some(level) }.into());
         }
         let files = [path, copy];
-        if let (Told::Damaged, _) | (_, Told::Damaged) = (told, again) {
-            // The other one may be next.
+        if let (MarkFile::Damaged, _) | (_, MarkFile::Damaged) = (primary, secondary) {
+            // Repair now, before the other copy is damaged too.
             write_all(&files, level)?;
         }
         Ok(FormatMark { files, level: Mutex::new(level) })
     }
 
-    /// The highest level seen so far.
-    pub fn level(&self) -> Level {
+    /// Returns the highest level seen so far.
+    pub fn level(&self) -> FormatLevel {
         *self.level.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Remembers that this level has been seen; durable when it returns. Blocks on the disk, at the first time for each level.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails.
-    pub fn saw(&self, level: Level) -> Result<(), MarkError> {
+    /// Durably records that `level` has been seen. Blocks on disk I/O the first time for each level.
+    pub fn record(&self, level: FormatLevel) -> Result<(), FormatMarkError> {
         let mut seen = self.level.lock().unwrap_or_else(PoisonError::into_inner);
         if level > *seen {
             write_all(&self.files, level)?;
@@ -86,26 +77,24 @@ impl FormatMark {
     }
 }
 
-fn write_all(files: &[PathBuf], level: Level) -> Result<(), DataDirError> {
+fn write_all(files: &[PathBuf], level: FormatLevel) -> Result<(), DataDirError> {
     files.iter().try_for_each(|file| write_durably(file, format!("{}\n", level.0).as_bytes(), 0o600))
 }
 
-/// What a file says.
 #[derive(Clone, Copy)]
-enum Told {
-    Level(Level),
+enum MarkFile {
+    Level(FormatLevel),
     Damaged,
-    /// There is none.
-    Nothing,
+    Missing,
 }
 
-fn read(path: &Path) -> Result<Told, MarkError> {
+fn read(path: &Path) -> Result<MarkFile, FormatMarkError> {
     match fs::read(path) {
         Ok(bytes) => {
             let number = std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse().ok());
-            Ok(number.map_or(Told::Damaged, |number| Told::Level(Level(number))))
+            Ok(number.map_or(MarkFile::Damaged, |number| MarkFile::Level(FormatLevel(number))))
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Told::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(MarkFile::Missing),
         Err(source) => Err(DataDirError::Io { step: "read", path: path.to_path_buf(), source }.into()),
     }
 }
@@ -116,37 +105,37 @@ mod tests {
     use shardloom_control::level::LEVEL;
 
     #[test]
-    fn the_highest_level_is_remembered_and_a_higher_one_than_this_build_reads_is_refused() {
+    fn persists_level_and_rejects_newer() {
         let dir = tempfile::tempdir().unwrap();
         let mark = FormatMark::open(dir.path()).unwrap();
-        mark.saw(Level(1)).unwrap();
+        mark.record(FormatLevel(1)).unwrap();
         assert!(!dir.path().join(FILE).exists(), "level 1 leaves no trace");
-        mark.saw(LEVEL).unwrap();
-        mark.saw(Level(1)).unwrap();
+        mark.record(LEVEL).unwrap();
+        mark.record(FormatLevel(1)).unwrap();
         assert_eq!(*FormatMark::open(dir.path()).unwrap().level.lock().unwrap(), LEVEL);
-        mark.saw(Level(LEVEL.0 + 1)).unwrap();
-        let refused = FormatMark::open(dir.path()).unwrap_err();
-        let above = Some(Level(LEVEL.0 + 1));
-        assert!(matches!(&refused, MarkError::Newer(newer) if newer.level == above), "{refused}");
+        mark.record(FormatLevel(LEVEL.0 + 1)).unwrap();
+        let rejection = FormatMark::open(dir.path()).unwrap_err();
+        let above = Some(FormatLevel(LEVEL.0 + 1));
+        assert!(matches!(&rejection, FormatMarkError::Newer(newer) if newer.level == above), "{rejection}");
     }
     #[test]
-    fn a_bit_that_turns_over_keeps_nobody_from_starting() {
+    fn survives_bit_flips() {
         let dir = tempfile::tempdir().unwrap();
-        FormatMark::open(dir.path()).unwrap().saw(LEVEL).unwrap();
-        let whole = fs::read(dir.path().join(FILE)).unwrap();
-        for bit in 0..whole.len() * 8 {
-            let mut turned = whole.clone();
-            turned[bit / 8] ^= 1 << (bit % 8);
-            fs::write(dir.path().join(FILE), &turned).unwrap();
+        FormatMark::open(dir.path()).unwrap().record(LEVEL).unwrap();
+        let intact = fs::read(dir.path().join(FILE)).unwrap();
+        for bit in 0..intact.len() * 8 {
+            let mut flipped = intact.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            fs::write(dir.path().join(FILE), &flipped).unwrap();
             let mark = FormatMark::open(dir.path()).unwrap();
-            mark.saw(LEVEL).unwrap();
+            mark.record(LEVEL).unwrap();
             assert_eq!(*mark.level.lock().unwrap(), LEVEL, "bit {bit}");
-            if std::str::from_utf8(&turned).is_ok_and(|text| text.trim().parse::<u32>().is_ok()) {
-                // It says another level, which is not to be told from a true one.
+            if std::str::from_utf8(&flipped).is_ok_and(|text| text.trim().parse::<u32>().is_ok()) {
+                // The flip produced another valid level, which cannot be detected.
                 continue;
             }
             for file in [FILE, COPY] {
-                assert_eq!(fs::read(dir.path().join(file)).unwrap(), whole, "bit {bit}, {file}");
+                assert_eq!(fs::read(dir.path().join(file)).unwrap(), intact, "bit {bit}, {file}");
             }
         }
     }

@@ -1,18 +1,19 @@
-//! Says, to whoever runs the node, that it has come upon what only a newer build can read.
+//! Signals that the node has encountered data that only a newer build can read.
 
 use tokio::sync::watch;
 
-use super::NewerBuild;
+use super::NewerBuildError;
 
-/// Whether this build has come upon what it cannot read: it must end then, since it can neither skip that nor go on without it.
+/// Set when this build encounters data that it cannot read. The node must then exit, because it can neither
+/// skip the data nor continue without it.
 #[derive(Debug, Default)]
-pub struct Outdated {
-    found: watch::Sender<Option<NewerBuild>>,
+pub struct OutdatedSignal {
+    found: watch::Sender<Option<NewerBuildError>>,
 }
 
-impl Outdated {
-    /// Notes what it has come upon; the first counts.
-    pub fn note(&self, newer: NewerBuild) {
+impl OutdatedSignal {
+    /// Records the error, unless one is already set.
+    pub fn set(&self, newer: NewerBuildError) {
         self.found.send_if_modified(|found| {
             let first = found.is_none();
             found.get_or_insert(newer);
@@ -20,17 +21,17 @@ impl Outdated {
         });
     }
 
-    /// What it has come upon, if anything.
-    pub fn found(&self) -> Option<NewerBuild> {
+    /// Returns the recorded error, if any.
+    pub fn get(&self) -> Option<NewerBuildError> {
         self.found.borrow().clone()
     }
 
-    /// Waits until it has come upon something.
+    /// Waits until an error is recorded.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
-    pub async fn wait(&self) -> NewerBuild {
+    /// Cancel safe.
+    pub async fn wait(&self) -> NewerBuildError {
         let mut found = self.found.subscribe();
         let newer = found.wait_for(Option::is_some).await.ok().and_then(|newer| newer.clone());
         match newer {

@@ -1,22 +1,22 @@
-//! The bytes that level 10 adds: the steps of admin operations, and their section of a snapshot.
+//! Golden test for level 10: admin operation steps and their snapshot section.
 
-use shardloom_control::admin_operations::{Ending, Invocation};
-use shardloom_control::level::Level;
+use shardloom_control::admin_operations::{EndReason, Invocation};
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{AdminStep, FirstStep, RaiseLevel, RetainForBackup, StartConversion};
 use shardloom_control::{ControlCommand, RestoreChange};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 use shardloom_sharding::ids::NodeId;
 
-use super::{hold, level_2, level_9};
+use super::{assert_golden, level_2, level_9};
 use crate::raft::SnapshotStore;
 
 /// One name and its bytes per line.
 const LEVEL_10: &str = include_str!("../level-10.golden");
 
-/// Entries that follow those of level 9, whose last one began a restore at the index `restore`.
+/// Returns entries that follow those of level 9, the last of which started a restore at index `restore`.
 fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
-    let raise = RaiseLevel { level: Level(10), proven: [1, 4, 5].map(NodeId).into() };
+    let raise = RaiseLevel { level: FormatLevel(10), proven: [1, 4, 5].map(NodeId).into() };
     let begin = |offset: u64, first| {
         let invocation =
             Invocation { directory: Some("/backups/a".into()), options: vec!["--row={key}".into()] };
@@ -24,7 +24,7 @@ fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
     };
     let backup = |token| FirstStep::Backup(RetainForBackup { backup: token, until: Some(900) });
     let convert = |token| FirstStep::ToObjects(StartConversion { name: "v".into(), token });
-    let names = |name: &str| [(name.to_owned(), KeptName::Rows)].into();
+    let names = |name: &str| [(name.to_owned(), SavedName::Rows)].into();
     let digest = Digest([10; 32]);
     let partial = RestoreChange::BeginPartial { backup: digest, names: names("u"), undeployed_after: None };
     vec![
@@ -49,13 +49,18 @@ fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
 fn level_10_encoding_is_stable() {
     let mut state = level_9::applied();
     let restore = state.last.unwrap().index;
-    let written = level_2::write(&mut state, commands(restore));
+    let written = level_2::apply_and_encode(&mut state, commands(restore));
     let decoded = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
     let table = decoded.control.unwrap().admin_operations;
-    let endings: Vec<Ending> = table.ended().map(|ended| ended.ending).collect();
-    let expected =
-        [Ending::Completed, Ending::Completed, Ending::Expired, Ending::Superseded, Ending::Aborted];
+    let endings: Vec<EndReason> = table.ended().map(|ended| ended.ending).collect();
+    let expected = [
+        EndReason::Completed,
+        EndReason::Completed,
+        EndReason::Expired,
+        EndReason::Superseded,
+        EndReason::Aborted,
+    ];
     assert_eq!(endings, expected);
     assert_eq!(table.get(restore + 10).unwrap().restore(), Some(restore + 11));
-    hold(LEVEL_10, &written);
+    assert_golden(LEVEL_10, &written);
 }

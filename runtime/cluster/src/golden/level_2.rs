@@ -1,4 +1,4 @@
-//! The bytes of what level 2 has added: its commands, and a snapshot with its part of the control state.
+//! Golden tests for level 2: its commands and its part of the snapshot.
 
 use std::collections::BTreeMap;
 
@@ -6,31 +6,35 @@ use openraft::EntryPayload;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
 
-use super::{at, hold, member, spec};
+use super::{assert_golden, at, member, spec};
 use crate::raft::{AppliedState, Entry, SnapshotStore, StateMachine, encode_entry};
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
     AddMember, CreateToken, DeployOnLabels, Quarantine, RaiseLevel, Release, RemoveMember, SetSettings,
 };
-use shardloom_control::{Authority, CertificateChange, ControlCommand, RotationPhase, Setting};
+use shardloom_control::{CertificateAuthority, CertificateChange, ControlCommand, RotationPhase, Setting};
 
-/// What the first released build of level 2 wrote: a name and its bytes in each line.
+/// Output of the first released level 2 build. One name and its bytes per line.
 const LEVEL_2: &str = include_str!("../level-2.golden");
-/// The places of the commands that level 2 has added, in their order on the wire.
+/// The wire tags of the commands added in level 2.
 const COMMANDS: std::ops::Range<u8> = super::COMMANDS..super::COMMANDS + 5;
 
-/// Examples of all commands of level 2. They follow the entries of level 1; the last three are refused, and stand in the log all the same.
+/// Returns examples of all level 2 commands, which follow the level 1 entries. The last three are rejected,
+/// but still appear in the log.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let token = Digest([5; 32]);
-    let authority = Authority { certificate: "certificate".into(), key: "key".into() };
+    let authority = CertificateAuthority { certificate: "certificate".into(), key: "key".into() };
     let (rotation, phase, node) = (29, RotationPhase::Introduce, NodeId(1));
     let confirm = CertificateChange::Confirm { rotation, phase, node, fingerprint: Digest([1; 32]) };
     let certificates = |change| ControlCommand::Certificates(Box::new(change));
     let labels = BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]);
     vec![
-        ("raise-level", ControlCommand::RaiseLevel(RaiseLevel { level: Level(2), proven: vec![NodeId(1)] })),
+        (
+            "raise-level",
+            ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(2), proven: vec![NodeId(1)] }),
+        ),
         ("create-token", ControlCommand::CreateToken(CreateToken { token, life_s: 900 })),
-        ("add-member", ControlCommand::AddMember(AddMember { member: readable(3), token })),
+        ("add-member", ControlCommand::AddMember(AddMember { member: level_2_member(3), token })),
         ("certificates-begin", certificates(CertificateChange::Begin(authority))),
         ("certificates-confirm", certificates(confirm)),
         ("set-settings", ControlCommand::SetSettings(SetSettings { values: vec![(Setting::FlapLimit, 3)] })),
@@ -60,29 +64,30 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     ]
 }
 
-/// A member whose build reads level 2.
-fn readable(number: u64) -> shardloom_control::Member {
+/// Returns a member whose build reads level 2.
+fn level_2_member(number: u64) -> shardloom_control::Member {
     let mut member = member(number);
     member.labels.insert(shardloom_control::level::LABEL.to_owned(), "2".to_owned());
     member
 }
 
-/// What a node has applied after all examples of levels 1 and 2.
+/// Returns the state after applying all examples of levels 1 and 2.
 pub(super) fn applied() -> AppliedState {
     let mut state = super::applied();
-    write(&mut state, commands());
+    apply_and_encode(&mut state, commands());
     state
 }
 
-/// Adds these commands to what is applied: their entries by name, and the snapshot after them.
-pub(super) fn write(
+/// Applies `commands` to `state`. Returns their encoded entries by name, followed by the resulting snapshot.
+pub(super) fn apply_and_encode(
     state: &mut AppliedState,
     commands: Vec<(&'static str, ControlCommand)>,
 ) -> Vec<(String, Vec<u8>)> {
     let mut written = Vec::new();
     let before = state.last.map_or(0, |last| last.index);
-    for (place, (name, command)) in commands.into_iter().enumerate() {
-        let entry = Entry { log_id: at(before + 1 + place as u64), payload: EntryPayload::Normal(command) };
+    for (position, (name, command)) in commands.into_iter().enumerate() {
+        let entry =
+            Entry { log_id: at(before + 1 + position as u64), payload: EntryPayload::Normal(command) };
         written.push((format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec()));
         StateMachine::apply_entry(state, entry, &mut Vec::new());
     }
@@ -91,17 +96,16 @@ pub(super) fn write(
 }
 
 #[test]
-fn what_level_2_adds_stays_as_its_first_released_build_wrote_it() {
-    let written = write(&mut super::applied(), commands());
-    hold(LEVEL_2, &written);
+fn level_2_encoding_is_stable() {
+    let written = apply_and_encode(&mut super::applied(), commands());
+    assert_golden(LEVEL_2, &written);
 }
 
 #[test]
-fn there_is_an_example_of_every_command_of_level_2() {
-    let place = |(_, command): (_, ControlCommand)| postcard::to_stdvec(&command).unwrap()[0];
-    let mut places: Vec<u8> =
-        commands().into_iter().map(place).filter(|place| COMMANDS.contains(place)).collect();
-    places.sort_unstable();
-    places.dedup();
-    assert_eq!(places, COMMANDS.collect::<Vec<u8>>());
+fn level_2_examples_cover_commands() {
+    let tag = |(_, command): (_, ControlCommand)| postcard::to_stdvec(&command).unwrap()[0];
+    let mut tags: Vec<u8> = commands().into_iter().map(tag).filter(|tag| COMMANDS.contains(tag)).collect();
+    tags.sort_unstable();
+    tags.dedup();
+    assert_eq!(tags, COMMANDS.collect::<Vec<u8>>());
 }

@@ -1,23 +1,23 @@
-//! The bytes of what level 5 has added: its commands, and a snapshot with its part of the control state.
+//! Golden test for level 5: its commands and its part of the snapshot.
 
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::NodeId;
 
-use super::{hold, level_2, level_4, spec};
-use shardloom_control::level::Level;
+use super::{assert_golden, level_2, level_4, spec};
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{DeployWorkload, RaiseLevel, RemoveWorkload, SetMovable, SetReachable};
 use shardloom_control::{ControlCommand, MoveKeys};
 
 use crate::raft::AppliedState;
 
-/// What the first released build of level 5 wrote: a name and its bytes in each line.
+/// Output of the first released level 5 build. One name and its bytes per line.
 const LEVEL_5: &str = include_str!("../level-5.golden");
 
-/// The index of the entry that makes a name movable first.
+/// The index of the first entry that marks a workload name as movable.
 const MOVABLE: u64 = 69;
 
-/// Examples of what level 5 has added. They follow the entries of level 4.
+/// Returns examples of the level 5 additions, which follow the level 4 entries.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let set = |node, reachable| ControlCommand::SetReachable(SetReachable { node: NodeId(node), reachable });
     let movable = |movable| ControlCommand::SetMovable(SetMovable { name: "z".into(), movable });
@@ -29,7 +29,10 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     vec![
         (
             "raise-level",
-            ControlCommand::RaiseLevel(RaiseLevel { level: Level(5), proven: [1, 4, 5].map(NodeId).into() }),
+            ControlCommand::RaiseLevel(RaiseLevel {
+                level: FormatLevel(5),
+                proven: [1, 4, 5].map(NodeId).into(),
+            }),
         ),
         ("member-silent", set(4, false)),
         ("member-returned", set(4, true)),
@@ -47,20 +50,20 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     ]
 }
 
-/// The control state after all of them.
+/// Returns the state after applying all examples of levels 1 to 5.
 pub(super) fn applied() -> AppliedState {
     let mut state = level_4::applied();
-    level_2::write(&mut state, commands());
+    level_2::apply_and_encode(&mut state, commands());
     state
 }
 
 #[test]
-fn what_level_5_adds_stays_as_its_first_released_build_wrote_it() {
+fn level_5_encoding_is_stable() {
     let mut state = level_4::applied();
-    let written = level_2::write(&mut state, commands());
+    let written = level_2::apply_and_encode(&mut state, commands());
     let level_5 = state.control.unwrap().level_5;
     assert_eq!(level_5.unreachable, [NodeId(5)].into());
     assert_eq!(level_5.objects_left, ["p".to_owned()].into());
     assert_eq!(level_5.movable, [("z".to_owned(), MOVABLE + 4)].into());
-    hold(LEVEL_5, &written);
+    assert_golden(LEVEL_5, &written);
 }

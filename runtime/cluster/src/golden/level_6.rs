@@ -1,18 +1,18 @@
-//! The bytes of what level 6 has added: its commands, and a snapshot with its part of the control state.
+//! Golden test for level 6: its commands and its part of the snapshot.
 
 use shardloom_sharding::ids::NodeId;
 
-use super::{hold, level_2, level_5, spec};
+use super::{assert_golden, level_2, level_5, spec};
 use shardloom_control::ControlCommand;
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{DeployWorkload, RaiseLevel, SetPaused};
 
 use crate::raft::AppliedState;
 
-/// What the first released build of level 6 wrote: a name and its bytes in each line.
+/// Output of the first released level 6 build. One name and its bytes per line.
 const LEVEL_6: &str = include_str!("../level-6.golden");
 
-/// Examples of what level 6 has added. They follow the entries of level 5.
+/// Returns examples of the level 6 additions, which follow the level 5 entries.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let deploy = |name: &str| {
         let name = name.into();
@@ -22,7 +22,10 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     vec![
         (
             "raise-level",
-            ControlCommand::RaiseLevel(RaiseLevel { level: Level(6), proven: [1, 4, 5].map(NodeId).into() }),
+            ControlCommand::RaiseLevel(RaiseLevel {
+                level: FormatLevel(6),
+                proven: [1, 4, 5].map(NodeId).into(),
+            }),
         ),
         ("deploy", deploy("t")),
         ("deploy-another", deploy("u")),
@@ -32,17 +35,17 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     ]
 }
 
-/// The control state after all of them.
+/// Returns the state after applying all examples of levels 1 to 6.
 pub(super) fn applied() -> AppliedState {
     let mut state = level_5::applied();
-    level_2::write(&mut state, commands());
+    level_2::apply_and_encode(&mut state, commands());
     state
 }
 
 #[test]
-fn what_level_6_adds_stays_as_its_first_released_build_wrote_it() {
+fn level_6_encoding_is_stable() {
     let mut state = level_5::applied();
-    let written = level_2::write(&mut state, commands());
+    let written = level_2::apply_and_encode(&mut state, commands());
     assert_eq!(state.control.unwrap().level_6.paused, ["u".to_owned()].into());
-    hold(LEVEL_6, &written);
+    assert_golden(LEVEL_6, &written);
 }

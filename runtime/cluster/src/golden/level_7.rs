@@ -1,17 +1,17 @@
-//! The bytes of what level 7 has added: its commands, and a snapshot with its part of the control state.
+//! Golden test for level 7: its commands and its part of the snapshot.
 
 use shardloom_control::ControlCommand;
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{DeployWorkload, RaiseLevel, RetainMessages};
 use shardloom_sharding::ids::NodeId;
 
-use super::{hold, level_2, level_6, spec};
+use super::{assert_golden, level_2, level_6, spec};
 use crate::raft::AppliedState;
 
-/// What the first build of level 7 wrote: a name and its bytes in each line.
+/// Output of the first level 7 build. One name and its bytes per line.
 const LEVEL_7: &str = include_str!("../level-7.golden");
 
-/// Examples of what level 7 has added. They follow the entries of level 6.
+/// Returns examples of the level 7 additions, which follow the level 6 entries.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let mut sends = spec(7);
     sends.grants.push("call:t".parse().unwrap());
@@ -20,24 +20,27 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     vec![
         (
             "raise-level",
-            ControlCommand::RaiseLevel(RaiseLevel { level: Level(7), proven: [1, 4, 5].map(NodeId).into() }),
+            ControlCommand::RaiseLevel(RaiseLevel {
+                level: FormatLevel(7),
+                proven: [1, 4, 5].map(NodeId).into(),
+            }),
         ),
         ("deploy-with-grant", ControlCommand::DeployWorkload(deploy)),
         ("retain-messages", ControlCommand::RetainMessages(RetainMessages { until: 1_800_000_000_000 })),
     ]
 }
 
-/// The control state after all of them.
+/// Returns the state after applying all examples of levels 1 to 7.
 pub(super) fn applied() -> AppliedState {
     let mut state = level_6::applied();
-    level_2::write(&mut state, commands());
+    level_2::apply_and_encode(&mut state, commands());
     state
 }
 
 #[test]
-fn what_level_7_adds_stays_as_its_first_build_wrote_it() {
+fn level_7_encoding_is_stable() {
     let mut state = level_6::applied();
-    let written = level_2::write(&mut state, commands());
+    let written = level_2::apply_and_encode(&mut state, commands());
     assert_eq!(state.control.unwrap().level_7.messages_retained_until, 1_800_000_000_000);
-    hold(LEVEL_7, &written);
+    assert_golden(LEVEL_7, &written);
 }

@@ -1,29 +1,29 @@
-//! The bytes of what level 8 has added: its commands, and a snapshot with its part of the control state.
+//! Golden test for level 8: its commands and its part of the snapshot.
 
 use std::collections::BTreeMap;
 
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
     ChangeSecrets, CreateAccessToken, Decide, Decision, DeployWorkload, RaiseLevel,
 };
-use shardloom_control::{ControlCommand, MemberStanding, Sealed, TokenRole};
+use shardloom_control::{ControlCommand, MembershipState, SealedValue, TokenRole};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
 
-use super::{hold, level_2, level_7, spec};
+use super::{assert_golden, level_2, level_7, spec};
 use crate::raft::AppliedState;
 
-/// What the first build of level 8 wrote: a name and its bytes in each line.
+/// Output of the first level 8 build. One name and its bytes per line.
 const LEVEL_8: &str = include_str!("../level-8.golden");
 
-/// Examples of what level 8 has added. They follow the entries of level 7.
+/// Returns examples of the level 8 additions, which follow the level 7 entries.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
     let mut guarded = spec(8);
     guarded.callers = "jwt:https://login.example#shop".parse().unwrap();
     guarded.key_limits = vec!["*/=100/s".parse().unwrap()];
     let deploy = DeployWorkload { name: "u".into(), spec: guarded, replaces: 0 };
-    let drain = Decision::Stand(MemberStanding::Draining);
-    let sealed = Sealed { key: 7, bytes: vec![1, 2, 3] };
+    let drain = Decision::Stand(MembershipState::Draining);
+    let sealed = SealedValue { key: 7, bytes: vec![1, 2, 3] };
     let secrets = ChangeSecrets {
         workload: "u".into(),
         set: BTreeMap::from([("password".to_owned(), sealed)]),
@@ -33,7 +33,10 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     vec![
         (
             "raise-level",
-            ControlCommand::RaiseLevel(RaiseLevel { level: Level(8), proven: [1, 4, 5].map(NodeId).into() }),
+            ControlCommand::RaiseLevel(RaiseLevel {
+                level: FormatLevel(8),
+                proven: [1, 4, 5].map(NodeId).into(),
+            }),
         ),
         ("deploy-with-callers", ControlCommand::DeployWorkload(deploy)),
         ("decide", ControlCommand::Decide(Decide { node: NodeId(4), seen: 1, decision: drain })),
@@ -42,19 +45,19 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     ]
 }
 
-/// The control state after all of them.
+/// Returns the state after applying all examples of levels 1 to 8.
 pub(super) fn applied() -> AppliedState {
     let mut state = level_7::applied();
-    level_2::write(&mut state, commands());
+    level_2::apply_and_encode(&mut state, commands());
     state
 }
 
 #[test]
-fn what_level_8_adds_stays_as_its_first_build_wrote_it() {
+fn level_8_encoding_is_stable() {
     let mut state = level_7::applied();
-    let written = level_2::write(&mut state, commands());
+    let written = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
     assert_eq!(control.level_8.secrets.all().count(), 1);
     assert!(control.level_8.decided.contains_key(&NodeId(4)));
-    hold(LEVEL_8, &written);
+    assert_golden(LEVEL_8, &written);
 }

@@ -1,23 +1,23 @@
-//! The bytes of what level 9 has added: its commands, and a snapshot with its sections.
+//! Golden test for level 9: its commands and its snapshot sections.
 
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
     CreateAccessToken, CreateLimitedToken, DeployWorkload, EndToken, RaiseLevel, RetainForBackup,
 };
 use shardloom_control::{ControlCommand, RestoreChange, TokenLimits, TokenRole};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 use shardloom_sharding::ids::NodeId;
 
-use super::{hold, level_2, level_8, spec};
+use super::{assert_golden, level_2, level_8, spec};
 use crate::raft::{AppliedState, SnapshotStore};
 
-/// What builds of level 9 write: a name and its bytes in each line.
+/// Output of level 9 builds. One name and its bytes per line.
 const LEVEL_9: &str = include_str!("../level-9.golden");
 
-/// Examples of what level 9 has added. They follow the entries of level 8, the last of which has this index.
+/// Returns examples of the level 9 additions, which follow the last level 8 entry at index `before`.
 fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
-    let raise = RaiseLevel { level: Level(9), proven: [1, 4, 5].map(NodeId).into() };
+    let raise = RaiseLevel { level: FormatLevel(9), proven: [1, 4, 5].map(NodeId).into() };
     let mut reserving = spec(9);
     reserving.host_only = ["release".to_owned()].into();
     reserving.origins = ["https://shop.example".parse().unwrap()].into();
@@ -30,7 +30,7 @@ fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
         },
     };
     let create = |name| ControlCommand::CreateLimitedToken(Box::new(limited(name)));
-    let names = [("v".to_owned(), KeptName::Rows)].into();
+    let names = [("v".to_owned(), SavedName::Rows)].into();
     let partial = RestoreChange::BeginPartial { backup: Digest([9; 32]), names, undeployed_after: None };
     vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),
@@ -46,22 +46,22 @@ fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
     ]
 }
 
-/// The state after all of them.
+/// Returns the state after applying all examples of levels 1 to 9.
 pub(super) fn applied() -> AppliedState {
     let mut state = level_8::applied();
     let before = state.last.unwrap().index;
-    level_2::write(&mut state, commands(before));
+    level_2::apply_and_encode(&mut state, commands(before));
     state
 }
 
 #[test]
-fn what_level_9_adds_stays_as_it_is() {
+fn level_9_encoding_is_stable() {
     let mut state = level_8::applied();
     let before = state.last.unwrap().index;
-    let written = level_2::write(&mut state, commands(before));
+    let written = level_2::apply_and_encode(&mut state, commands(before));
     let control = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap().control.unwrap();
     assert_eq!(control.backups, [(7, 300)].into());
-    assert_eq!((control.level(), control.access.limits().len()), (Level(9), 1));
+    assert_eq!((control.level(), control.access.limits().len()), (FormatLevel(9), 1));
     assert!(control.level_4.restores.is_partial());
-    hold(LEVEL_9, &written);
+    assert_golden(LEVEL_9, &written);
 }

@@ -1,4 +1,4 @@
-//! Keeps up with who is where: members by the control log, hints by gossip; and remembers both for the next start.
+//! Tracks peer addresses from the control log and gossip hints, and persists them for the next start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,48 +6,44 @@ use std::sync::Arc;
 use shardloom_sharding::ids::NodeId;
 
 use crate::gossip::Gossip;
-use crate::membership::admission::{TokenBook, Watch};
+use crate::membership::admission::{FreshnessMonitor, JoinTokenTracker};
 use crate::nodes::identity::SharedIdentity;
 use crate::nodes::peers::Peers;
-use crate::raft::Applied;
+use crate::raft::SharedAppliedState;
 use crate::{ClusterError, clock};
 use shardloom_control::Addresses;
 
-/// Follows the control log and gossip for the parts that only need addresses.
-pub struct AddressKeeper {
-    applied: Arc<Applied>,
+/// Background task that applies control log and gossip changes to the components that only need addresses.
+pub struct AddressTracker {
+    applied: Arc<SharedAppliedState>,
     peers: Arc<Peers>,
-    tokens: Arc<TokenBook>,
-    watch: Watch,
+    tokens: Arc<JoinTokenTracker>,
+    watch: FreshnessMonitor,
     identity: SharedIdentity,
-    gossip: crate::gossip::Listener,
-    remembered: BTreeMap<NodeId, Addresses>,
+    gossip: crate::gossip::GossipListener,
+    persisted: BTreeMap<NodeId, Addresses>,
 }
 
-impl AddressKeeper {
-    /// Follows `applied` and `gossip`; tells `peers`, `tokens` and the disk.
+impl AddressTracker {
+    /// Creates a task that watches `applied` and `gossip`, and updates `peers`, `tokens` and the disk.
     pub fn new(
-        applied: Arc<Applied>,
+        applied: Arc<SharedAppliedState>,
         peers: Arc<Peers>,
-        tokens: Arc<TokenBook>,
-        watch: Watch,
+        tokens: Arc<JoinTokenTracker>,
+        watch: FreshnessMonitor,
         identity: SharedIdentity,
         gossip: &Gossip,
-    ) -> AddressKeeper {
+    ) -> AddressTracker {
         let gossip = gossip.listener();
-        let remembered = identity.lock().known_peers();
-        AddressKeeper { applied, peers, tokens, watch, identity, gossip, remembered }
+        let persisted = identity.lock().known_peers();
+        AddressTracker { applied, peers, tokens, watch, identity, gossip, persisted }
     }
 
-    /// Runs for as long as the node does.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails, or the node was removed from the cluster.
+    /// Runs until the node stops. Fails if the disk fails or the node was removed from the cluster.
     pub async fn run(mut self) -> Result<(), ClusterError> {
         let mut index = self.applied.index();
         loop {
-            self.look()?;
+            self.refresh()?;
             let ended = tokio::select! {
                 changed = index.changed() => changed.is_err(),
                 ended = self.gossip.changed() => ended,
@@ -58,17 +54,17 @@ impl AddressKeeper {
         }
     }
 
-    fn look(&mut self) -> Result<(), ClusterError> {
+    fn refresh(&mut self) -> Result<(), ClusterError> {
         let members: BTreeMap<NodeId, Addresses> = {
             let applied = self.applied.read();
             let Some(state) = &applied.control else { return Ok(()) };
             let node = self.peers.me();
             let votes = || applied.membership.membership().voter_ids().any(|voter| voter == node);
-            // The control group may need its vote until it has taken that away.
-            if state.removed.contains(&node) && !votes() && !self.watch.leads() {
+            // The Raft group may need this node's vote until the node is removed from the voters.
+            if state.removed.contains(&node) && !votes() && !self.watch.is_leader() {
                 return Err(ClusterError::Removed { node });
             }
-            self.tokens.observe(state, self.watch.now(), clock::now());
+            self.tokens.observe(state, self.watch.freshness(), clock::now());
             state.members.values().map(|member| (member.node, member.addresses.clone())).collect()
         };
         let me = self.peers.me();
@@ -76,14 +72,14 @@ impl AddressKeeper {
             all.iter().map(|(node, addresses)| (*node, addresses.peer.clone())).collect()
         };
         self.peers.set_members(&peer_of(&members));
-        self.peers.set_gossip(&peer_of(&self.gossip.heard()));
+        self.peers.set_gossip(&peer_of(&self.gossip.addresses()));
         let others: BTreeMap<_, _> = members.into_iter().filter(|(node, _)| *node != me).collect();
-        if others != self.remembered {
-            let written = self.identity.lock().remember_peers(&others);
+        if others != self.persisted {
+            let written = self.identity.lock().save_peers(&others);
             match written {
-                Ok(()) => self.remembered = others,
-                // They are hints, and written as soon as there is room.
-                Err(ClusterError::Db(error)) if error.is_no_room() => {}
+                Ok(()) => self.persisted = others,
+                // The addresses are only hints. They are written once there is free space.
+                Err(ClusterError::Db(error)) if error.is_no_space() => {}
                 Err(error) => return Err(error),
             }
         }

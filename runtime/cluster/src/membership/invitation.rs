@@ -1,65 +1,59 @@
-//! Makes join tokens.
+//! Join token creation.
 
 use std::time::Duration;
 
 use shardloom_control::operations::CreateToken;
 use shardloom_control::{Author, ControlCommand};
 use shardloom_protocol::digest::Digest;
-use shardloom_transport::{JoinToken, fingerprint_of_pem};
+use shardloom_transport::{JoinToken, pem_fingerprint};
 
-use super::admission::{TOKEN_LIFE_MAX, TOKENS_MAX, TokenBook};
+use super::admission::{JoinTokenTracker, TOKEN_TTL_MAX, TOKENS_MAX};
 use crate::clock;
-use crate::control_log::writer::{WriteError, Writer};
-use crate::raft::Applied;
+use crate::control_log::writer::{ControlWriter, WriteError};
+use crate::raft::SharedAppliedState;
 
-/// Why no join token was made.
+/// An error creating a join token.
 #[derive(Debug, thiserror::Error)]
-pub enum TokenRefused {
-    /// It would live too short or too long.
-    #[error("a join token's lifetime must be between 1 second and {} hours", TOKEN_LIFE_MAX.as_secs() / 3600)]
-    Life,
-    /// Too many are out.
+pub enum CreateTokenError {
+    #[error("a join token's lifetime must be between 1 second and {} hours", TOKEN_TTL_MAX.as_secs() / 3600)]
+    InvalidTtl,
     #[error(
         "the limit of {TOKENS_MAX} unused join tokens has been reached: wait until some are used or expire"
     )]
     TooMany,
-    /// It could not be made.
     #[error("cannot create the token: {0}")]
-    Make(String),
-    /// It could not be written down.
+    Create(String),
     #[error(transparent)]
     Write(#[from] WriteError),
 }
 
-/// Makes a join token that is good for `life`, in whole seconds. Only the digest of its secret is written down.
-///
-/// # Errors
-///
-/// Too many are out, or the control log cannot be written.
-pub(crate) async fn invite(
-    writer: &Writer,
-    (applied, tokens): (&Applied, &TokenBook),
+/// Creates a join token that is valid for `life`, in whole seconds. Only the digest of its secret is stored.
+pub(crate) async fn create_join_token(
+    writer: &ControlWriter,
+    (applied, tokens): (&SharedAppliedState, &JoinTokenTracker),
     by: Author,
     life: Duration,
-) -> Result<JoinToken, TokenRefused> {
-    let made = |error: &dyn std::fmt::Display| TokenRefused::Make(error.to_string());
-    if life > TOKEN_LIFE_MAX || life < Duration::from_secs(1) {
-        return Err(TokenRefused::Life);
+) -> Result<JoinToken, CreateTokenError> {
+    let create_error = |error: &dyn std::fmt::Display| CreateTokenError::Create(error.to_string());
+    if life > TOKEN_TTL_MAX || life < Duration::from_secs(1) {
+        return Err(CreateTokenError::InvalidTtl);
     }
     let life_s = u32::try_from(life.as_secs()).unwrap_or(u32::MAX);
     let token = {
         let applied = applied.read();
-        let state =
-            applied.control.as_ref().ok_or_else(|| made(&"the cluster has not been bootstrapped yet"))?;
+        let state = applied
+            .control
+            .as_ref()
+            .ok_or_else(|| create_error(&"the cluster has not been bootstrapped yet"))?;
         if state.tokens.len() >= TOKENS_MAX {
-            return Err(TokenRefused::TooMany);
+            return Err(CreateTokenError::TooMany);
         }
-        let pin = fingerprint_of_pem(state.ca_certificate()).map_err(|error| made(&error))?;
-        JoinToken::for_authority(state.founding.cluster, pin).map_err(|error| made(&error))?
+        let pin = pem_fingerprint(state.ca_certificate()).map_err(|error| create_error(&error))?;
+        JoinToken::for_authority(state.founding.cluster, pin).map_err(|error| create_error(&error))?
     };
     let digest = Digest(token.secret_hash());
-    tokens.making(digest, Duration::from_secs(life_s.into()), clock::now());
+    tokens.record_own(digest, Duration::from_secs(life_s.into()), clock::now());
     let command = ControlCommand::CreateToken(CreateToken { token: digest, life_s });
-    writer.write(command.by(by)).await?.outcome.map_err(|refused| made(&refused))?;
+    writer.write(command.by(by)).await?.outcome.map_err(|rejection| create_error(&rejection))?;
     Ok(token)
 }

@@ -1,4 +1,4 @@
-//! Who is a member: how a node is let in, says again what the control log lacks, and hears that it was removed.
+//! Membership: admitting nodes, keeping their records in the control log current, and detecting removal.
 
 pub mod addresses;
 pub mod admission;

@@ -1,4 +1,4 @@
-//! What a node that joins, or comes back, says to the cluster; and how it finds somebody to say it to.
+//! The client side of joining a cluster, and of reattaching after a restart.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -6,76 +6,74 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::Vote;
 use serde::{Deserialize, Serialize};
-use shardloom_protocol::envelope::{self, Kind};
+use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::{Boot, ClusterId, NodeId};
-use shardloom_transport::{JoinToken, NodeKey, PeerNet, SignedNode};
+use shardloom_transport::{JoinToken, NodeCertificates, NodeKey, PeerNet};
 
 use crate::ClusterError;
 use crate::formats::encoded_bytes;
-use crate::nodes::identity::Logs;
+use crate::nodes::identity::LogStatus;
 use crate::nodes::peers::Peers;
 use shardloom_control::Member;
-use shardloom_control::level::{self, LEVEL, Level};
+use shardloom_control::level::{self, FormatLevel, LEVEL};
 
-/// How long one address may take to answer; the leader writes to the control log meanwhile.
-const ANSWER_WAIT: Duration = Duration::from_secs(12);
+/// Timeout per address. It includes the leader's write to the control log.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How long a stranger pauses between two rounds of tries to join.
+/// The backoff between rounds of join attempts.
 #[derive(Clone, Copy, Debug)]
-pub struct JoinPauses {
-    /// After the first round; each pause is twice as long as the one before.
+pub struct JoinBackoff {
+    /// The delay after the first round. It doubles after each round.
     pub first: Duration,
-    /// The longest.
+    /// The maximum delay.
     pub longest: Duration,
 }
 
-impl Default for JoinPauses {
-    fn default() -> JoinPauses {
-        JoinPauses { first: Duration::from_secs(1), longest: Duration::from_secs(120) }
+impl Default for JoinBackoff {
+    fn default() -> JoinBackoff {
+        JoinBackoff { first: Duration::from_secs(1), longest: Duration::from_secs(120) }
     }
 }
 
-/// A stranger asks to become a member.
+/// An unjoined node's request to become a member.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// The secret of its token.
+    /// The join token's secret.
     pub secret: Vec<u8>,
-    /// What it says of itself.
+    /// The node's description of itself.
     pub member: Member,
-    /// Its key, to be signed.
+    /// The certificate signing request for the node's key.
     pub signing_request: Vec<u8>,
 }
 
-/// A member has started, and says where it is now.
+/// A restarted member's report of its current addresses.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AttachRequest {
-    /// What it says of itself.
+    /// The node's description of itself.
     pub member: Member,
-    /// How often it has started.
+    /// The node's start count.
     pub boot: Boot,
-    /// What has become of the logs that it had.
-    pub logs: Logs,
+    pub logs: LogStatus,
 }
 
-/// What a newcomer needs to begin.
+/// The response to a successful join.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Joined {
-    /// The cluster.
+pub struct JoinResponse {
     pub cluster: ClusterId,
-    /// Its certificate.
+    /// The new member's certificate.
     pub certificate_pem: String,
-    /// The authority that signed it.
+    /// The signing CA.
     pub ca_pem: String,
     /// Other members, for their addresses. The control log has the complete list.
     pub members: Vec<Member>,
 }
 
-/// Bytes of the members in [`Joined`]. The reply is sent after the join is committed, and must fit into the
-/// 64 KiB of a join frame together with two certificates.
+/// The size limit for the members in [`JoinResponse`]. The reply is sent after the join is committed, and
+/// must fit in a 64 KiB join frame together with two certificates.
 const SEEDS_BYTES_MAX: u64 = 48 << 10;
 
-impl Joined {
-    /// As many members as fit into the reply, without their labels.
+impl JoinResponse {
+    /// Returns as many members as fit in the reply, without their labels.
     pub(crate) fn seeds<'a>(members: impl Iterator<Item = &'a Member>) -> Vec<Member> {
         let mut bytes = 0;
         let seeds = members.map(|member| Member { labels: Default::default(), ..member.clone() });
@@ -87,50 +85,46 @@ impl Joined {
     }
 }
 
-/// Why a node is not let in.
+/// The reason that a node was not admitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum JoinRefusal {
-    /// Trying again later may help: there is no leader now.
+pub enum JoinRejection {
+    /// A temporary failure, such as a missing leader.
     #[error("{0}")]
     NotNow(String),
-    /// It will not: the token is used up, say.
+    /// A permanent failure, such as a consumed token.
     #[error("{0}")]
     Never(String),
-    /// Another process lives under the same id.
+    /// Another process is running with the same ID.
     #[error("a node with this ID is already running at another address")]
     Duplicate,
-    /// The node was removed.
     #[error("the node was removed from the cluster")]
     Removed,
 }
 
-/// Asks the members at `addresses` (host:port; every record of a name) until one lets this node in.
-///
-/// # Errors
-///
-/// A member has refused for good.
+/// Sends join requests to `addresses` (`host:port`, using every DNS record) until a member admits or
+/// permanently rejects this node.
 ///
 /// # Cancel safety
 ///
-/// Dropped before the end, the cluster may have taken the node in: it is let in again when it asks again.
+/// If cancelled, the cluster may already have admitted the node. A retry then succeeds.
 pub async fn join(
     net: &PeerNet,
     key: &NodeKey,
     (token, addresses): (&JoinToken, &[String]),
     member: &Member,
-    pauses: JoinPauses,
-) -> Result<(SignedNode, Joined), ClusterError> {
+    backoff: JoinBackoff,
+) -> Result<(NodeCertificates, JoinResponse), ClusterError> {
     let request = JoinRequest {
         secret: token.secret().to_vec(),
         member: member.clone(),
-        signing_request: key.request()?.der,
+        signing_request: key.signing_request()?.der,
     };
-    let body = encode(Kind::Join, &request)?;
-    let (mut pause, mut said) = (pauses.first, String::new());
+    let body = encode(MessageKind::Join, &request)?;
+    let (mut pause, mut last_reason) = (backoff.first, String::new());
     loop {
-        let mut is_heard = false;
+        let mut got_response = false;
         for address in resolve_all(addresses).await {
-            let deadline = Instant::now() + ANSWER_WAIT;
+            let deadline = Instant::now() + RESPONSE_TIMEOUT;
             let answer = match net.join(address, token, body.clone(), deadline).await {
                 Ok((_, answer)) => answer,
                 Err(error) => {
@@ -138,39 +132,39 @@ pub async fn join(
                     continue;
                 }
             };
-            match envelope::decode::<Result<Joined, JoinRefusal>>(Kind::JoinReply, &answer) {
+            match envelope::decode::<Result<JoinResponse, JoinRejection>>(MessageKind::JoinReply, &answer) {
                 Ok(Ok(joined)) => {
-                    let signed = SignedNode {
+                    let signed = NodeCertificates {
                         certificate_pem: joined.certificate_pem.clone(),
                         ca_pem: joined.ca_pem.clone(),
                     };
                     return Ok((signed, joined));
                 }
-                Ok(Err(JoinRefusal::NotNow(reason))) => {
-                    is_heard = true;
-                    if reason != said {
+                Ok(Err(JoinRejection::NotNow(reason))) => {
+                    got_response = true;
+                    if reason != last_reason {
                         tracing::warn!(%address, reason, "cannot join yet; retrying");
-                        said = reason;
+                        last_reason = reason;
                     }
                 }
-                Ok(Err(refusal)) => {
-                    return Err(ClusterError::JoinRefused { reason: refusal.to_string() });
+                Ok(Err(rejection)) => {
+                    return Err(ClusterError::JoinRejected { reason: rejection.to_string() });
                 }
                 Err(error) => tracing::warn!(%address, %error, "cannot decode the join response"),
             }
         }
-        if is_heard {
-            // It is a matter of an election, or of an operator who waits for the node as well.
-            pause = pauses.first;
+        if got_response {
+            // The cluster is waiting for an election, or for an operator who is also waiting for this node.
+            pause = backoff.first;
         } else {
             tracing::info!(?pause, "retrying join after backoff");
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(pauses.longest);
+        pause = (pause * 2).min(backoff.longest);
     }
 }
 
-/// Every address of every name, in the order given.
+/// Resolves all names to all their addresses, in the given order.
 async fn resolve_all(addresses: &[String]) -> Vec<SocketAddr> {
     let mut found = Vec::new();
     for address in addresses {
@@ -183,38 +177,37 @@ async fn resolve_all(addresses: &[String]) -> Vec<SocketAddr> {
     found
 }
 
-/// How long a node that comes back looks for the cluster before it starts on its own: long enough for a live leader to answer.
+/// How long a restarting node looks for the cluster before starting anyway. Long enough for a live leader to
+/// respond.
 pub(crate) const ATTACH_WAIT: Duration = Duration::from_millis(1_500);
-/// How long an earlier process under this id may still count as alive: its lease, and a little.
+/// How long an earlier process with this ID may still count as alive: its lease plus a margin.
 const DUPLICATE_WAIT: Duration = Duration::from_secs(4);
-/// Between two tries.
+/// Interval between attempts.
 const ATTACH_POLL: Duration = Duration::from_millis(200);
 
-/// Tells the cluster that this member has started and where it is now. Nobody there, or no leader: the node starts all the same, since it may
-/// be needed to elect one.
-///
-/// # Errors
-///
-/// Another process lives under the same id, or the node was removed.
+/// Reports to the cluster that this member has started, and its current addresses. Succeeds if no leader is
+/// reachable, since this node may be needed to elect one. Fails if another process has the same ID or the
+/// node was removed.
 pub async fn attach(peers: &Peers, member: &Member, boot: Boot) -> Result<(), ClusterError> {
     let node = member.node;
-    let body = encode(Kind::Attach, &AttachRequest { member: member.clone(), boot, logs: Logs::Kept })?;
+    let body =
+        encode(MessageKind::Attach, &AttachRequest { member: member.clone(), boot, logs: LogStatus::Kept })?;
     let start = Instant::now();
     let mut duplicate = false;
     loop {
-        let verdict = ask_all(peers, &body).await;
+        let verdict = send_to_all(peers, &body).await;
         match verdict {
             Some(Ok(_)) => return Ok(()),
-            Some(Err(JoinRefusal::Removed)) => return Err(ClusterError::Removed { node }),
-            Some(Err(JoinRefusal::Duplicate)) => duplicate = true,
-            Some(Err(JoinRefusal::Never(reason))) => return Err(ClusterError::JoinRefused { reason }),
-            Some(Err(JoinRefusal::NotNow(_))) | None if !duplicate => {
+            Some(Err(JoinRejection::Removed)) => return Err(ClusterError::Removed { node }),
+            Some(Err(JoinRejection::Duplicate)) => duplicate = true,
+            Some(Err(JoinRejection::Never(reason))) => return Err(ClusterError::JoinRejected { reason }),
+            Some(Err(JoinRejection::NotNow(_))) | None if !duplicate => {
                 if start.elapsed() >= ATTACH_WAIT {
                     tracing::info!("no leader is reachable; starting anyway");
                     return Ok(());
                 }
             }
-            Some(Err(JoinRefusal::NotNow(_))) | None => {}
+            Some(Err(JoinRejection::NotNow(_))) | None => {}
         }
         if start.elapsed() >= DUPLICATE_WAIT {
             return Err(ClusterError::DuplicateNode { node });
@@ -223,34 +216,30 @@ pub async fn attach(peers: &Peers, member: &Member, boot: Boot) -> Result<(), Cl
     }
 }
 
-/// Whether a leader says that this running member was removed. Not so where nobody answers that leads.
-///
-/// # Errors
-///
-/// The question cannot be encoded.
+/// Returns whether a leader reports that this running member was removed. Returns false if no leader
+/// responds.
 pub async fn was_removed(peers: &Peers, member: &Member, boot: Boot) -> Result<bool, ClusterError> {
-    let body = encode(Kind::Attach, &AttachRequest { member: member.clone(), boot, logs: Logs::Kept })?;
-    Ok(matches!(ask_all(peers, &body).await, Some(Err(JoinRefusal::Removed))))
+    let body =
+        encode(MessageKind::Attach, &AttachRequest { member: member.clone(), boot, logs: LogStatus::Kept })?;
+    Ok(matches!(send_to_all(peers, &body).await, Some(Err(JoinRejection::Removed))))
 }
 
-/// The longest pause between two tries of a node that cannot start without the cluster.
-const ANEW_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How long nothing but refusals for good must come before one is believed: a member that is behind may know the node as the only voter that it was
-/// long ago.
-const HOPELESS_WAIT: Duration = Duration::from_secs(10);
+/// The maximum backoff for a node that cannot start without the cluster.
+const REJOIN_BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// How long permanent rejections must persist before they are believed. A lagging member may still see this
+/// node as the only voter, as it was long ago.
+const PERMANENT_REJECTION_WAIT: Duration = Duration::from_secs(10);
 
-/// Asks the cluster to take this member anew, since its logs are gone: it has forgotten for whom it has voted and what it has acknowledged, so it
-/// must not take part before the control group has let it go. Waits for as long as it takes. Returns the vote of the leader, which the node is to follow;
-/// a leader of level 1 does not say it.
+/// Rejoins the cluster after this member has lost its logs. The node has forgotten its votes and
+/// acknowledgements, so it must not participate until the Raft group has dropped it. Waits indefinitely.
 ///
-/// # Errors
-///
-/// The cluster cannot make up for the logs, or another process lives under the same id, or the node was removed.
+/// Returns the leader's vote, which the node must adopt. A level 1 leader does not send it. Fails if the
+/// cluster cannot restore the logs, another process has the same ID, or the node was removed.
 ///
 /// # Cancel safety
 ///
-/// Dropped before the end, the node is to ask again at its next start.
-pub async fn attach_anew(
+/// If cancelled, the node must retry on its next start.
+pub async fn rejoin(
     peers: &Peers,
     member: &Member,
     boot: Boot,
@@ -259,64 +248,68 @@ pub async fn attach_anew(
     if peers.known().is_empty() {
         return Err(ClusterError::LogsLost { why: "no other member is known".into() });
     }
-    let body = encode(Kind::Attach, &AttachRequest { member: member.clone(), boot, logs: Logs::Lost })?;
+    let body =
+        encode(MessageKind::Attach, &AttachRequest { member: member.clone(), boot, logs: LogStatus::Lost })?;
     let start = Instant::now();
-    let (mut pause, mut hopeless) = (ATTACH_POLL, None);
+    let (mut pause, mut rejected_since) = (ATTACH_POLL, None);
     loop {
-        let verdict = ask_all(peers, &body).await;
-        if !matches!(verdict, Some(Err(JoinRefusal::Never(_)))) {
-            hopeless = None;
+        let verdict = send_to_all(peers, &body).await;
+        if !matches!(verdict, Some(Err(JoinRejection::Never(_)))) {
+            rejected_since = None;
         }
         match verdict {
             Some(Ok(vote)) => return Ok(vote),
-            Some(Err(JoinRefusal::Removed)) => return Err(ClusterError::Removed { node }),
-            Some(Err(JoinRefusal::Never(why)))
-                if hopeless.get_or_insert_with(Instant::now).elapsed() >= HOPELESS_WAIT =>
+            Some(Err(JoinRejection::Removed)) => return Err(ClusterError::Removed { node }),
+            Some(Err(JoinRejection::Never(why)))
+                if rejected_since.get_or_insert_with(Instant::now).elapsed() >= PERMANENT_REJECTION_WAIT =>
             {
                 return Err(ClusterError::LogsLost { why });
             }
-            Some(Err(JoinRefusal::Duplicate)) if start.elapsed() >= DUPLICATE_WAIT => {
+            Some(Err(JoinRejection::Duplicate)) if start.elapsed() >= DUPLICATE_WAIT => {
                 return Err(ClusterError::DuplicateNode { node });
             }
-            Some(Err(refusal)) => tracing::info!(%refusal, "cannot rejoin yet; retrying"),
+            Some(Err(rejection)) => tracing::info!(refusal = %rejection, "cannot rejoin yet; retrying"),
             None => tracing::info!("no member is reachable; retrying"),
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(ANEW_PAUSE_MAX);
+        pause = (pause * 2).min(REJOIN_BACKOFF_MAX);
     }
 }
 
-/// What a leader answers: its vote, if the node was taken anew and both builds know of that.
-type AttachAnswer = Result<Option<Vote<NodeId>>, JoinRefusal>;
+/// The leader's response. It contains the leader's vote if the node has rejoined and both builds support
+/// that.
+type AttachResponse = Result<Option<Vote<NodeId>>, JoinRejection>;
 
-/// Whether the build of a node that is taken anew reads the vote of the leader in the answer, and this one writes it.
-pub(crate) fn reads_vote(member: &Member) -> bool {
-    LEVEL.min(level::of_labels(&member.labels)) > Level(1)
+/// Returns whether both this build and the rejoining member's build support the leader's vote in the
+/// response.
+pub(crate) fn supports_vote_in_response(member: &Member) -> bool {
+    LEVEL.min(level::from_labels(&member.labels)) > FormatLevel(1)
 }
 
-fn read_answer(answer: &[u8]) -> Option<AttachAnswer> {
-    let with_vote = envelope::decode::<Result<Vote<NodeId>, JoinRefusal>>(Kind::AttachReply, answer);
-    let without = || envelope::decode::<Result<(), JoinRefusal>>(Kind::AttachReply, answer);
+fn decode_response(answer: &[u8]) -> Option<AttachResponse> {
+    let with_vote = envelope::decode::<Result<Vote<NodeId>, JoinRejection>>(MessageKind::AttachReply, answer);
+    let without = || envelope::decode::<Result<(), JoinRejection>>(MessageKind::AttachReply, answer);
     match with_vote {
         Ok(answer) => Some(answer.map(Some)),
         Err(_) => without().ok().map(|answer| answer.map(|()| None)),
     }
 }
 
-/// The first answer that settles it, else a refusal for good, else the last that is for now.
-async fn ask_all(peers: &Peers, body: &Bytes) -> Option<AttachAnswer> {
-    let asked = peers.known().into_iter().map(|node| {
+/// Sends the request to all known peers. Returns the first conclusive response, or else a permanent
+/// rejection, or else the last temporary one.
+async fn send_to_all(peers: &Peers, body: &Bytes) -> Option<AttachResponse> {
+    let requests = peers.known().into_iter().map(|node| {
         let body = body.clone();
-        async move { read_answer(&peers.request_control(node, body, ATTACH_WAIT).await.ok()?) }
+        async move { decode_response(&peers.request_control(node, body, ATTACH_WAIT).await.ok()?) }
     });
-    let mut asked: futures::stream::FuturesUnordered<_> = asked.collect();
+    let mut requests: futures::stream::FuturesUnordered<_> = requests.collect();
     let mut last = None;
-    while let Some(answer) = futures::StreamExt::next(&mut asked).await {
+    while let Some(answer) = futures::StreamExt::next(&mut requests).await {
         match answer {
-            // Whoever does not lead may not know better: somebody may say yes all the same.
-            Some(Err(refusal @ JoinRefusal::Never(_))) => last = Some(Err(refusal)),
-            Some(Err(JoinRefusal::NotNow(_))) if matches!(last, Some(Err(JoinRefusal::Never(_)))) => {}
-            Some(Err(refusal @ JoinRefusal::NotNow(_))) => last = Some(Err(refusal)),
+            // A non-leader may be out of date, so another node may still accept.
+            Some(Err(rejection @ JoinRejection::Never(_))) => last = Some(Err(rejection)),
+            Some(Err(JoinRejection::NotNow(_))) if matches!(last, Some(Err(JoinRejection::Never(_)))) => {}
+            Some(Err(rejection @ JoinRejection::NotNow(_))) => last = Some(Err(rejection)),
             Some(settled) => return Some(settled),
             None => {}
         }
@@ -324,42 +317,44 @@ async fn ask_all(peers: &Peers, body: &Bytes) -> Option<AttachAnswer> {
     last
 }
 
-fn encode<T: Serialize>(kind: Kind, body: &T) -> Result<Bytes, ClusterError> {
-    envelope::encode(kind, body).map_err(|error| ClusterError::JoinRefused { reason: error.to_string() })
+fn encode<T: Serialize>(kind: MessageKind, body: &T) -> Result<Bytes, ClusterError> {
+    envelope::encode(kind, body).map_err(|error| ClusterError::JoinRejected { reason: error.to_string() })
 }
 
 #[cfg(test)]
 mod tests {
-    use shardloom_control::Founding;
-    use shardloom_transport::{Class, PeerOptions};
+    use shardloom_control::BootstrapConfig;
+    use shardloom_transport::{PeerOptions, TrafficClass};
 
     use super::*;
     use crate::ControlLimits;
 
     #[test]
-    fn join_reply_of_the_largest_cluster_fits_its_frame() {
-        let mut member = Founding::example().founder;
+    fn largest_join_reply_fits_frame() {
+        let mut member = BootstrapConfig::example().founder;
         member.labels.insert("note".into(), "x".repeat(60 << 10));
         member.addresses.peer = format!("{}:7081", "h".repeat(253));
         let count = ControlLimits::default().members_max as usize;
-        let members = Joined::seeds(std::iter::repeat_n(&member, count));
+        let members = JoinResponse::seeds(std::iter::repeat_n(&member, count));
         assert!(members.len() > 100);
         let pem = "x".repeat(4 << 10);
-        let joined = Joined { cluster: ClusterId(1), certificate_pem: pem.clone(), ca_pem: pem, members };
-        let reply = encode(Kind::JoinReply, &Ok::<_, JoinRefusal>(joined)).unwrap();
-        assert!(reply.len() <= PeerOptions::default().limits(Class::Join).body_bytes_max);
+        let joined =
+            JoinResponse { cluster: ClusterId(1), certificate_pem: pem.clone(), ca_pem: pem, members };
+        let reply = encode(MessageKind::JoinReply, &Ok::<_, JoinRejection>(joined)).unwrap();
+        assert!(reply.len() <= PeerOptions::default().limits(TrafficClass::Join).body_bytes_max);
     }
 
     #[test]
-    fn the_leaders_vote_is_read_where_it_is_and_done_without_where_it_is_not() {
+    fn attach_reply_vote_is_optional() {
         let vote = Vote::new_committed(3, NodeId(7));
-        let answer = |bytes: Bytes| read_answer(&bytes);
-        let told = envelope::encode(Kind::AttachReply, &Ok::<_, JoinRefusal>(vote)).unwrap();
-        assert_eq!(answer(told), Some(Ok(Some(vote))));
-        let older = envelope::encode(Kind::AttachReply, &Ok::<(), JoinRefusal>(())).unwrap();
+        let answer = |bytes: Bytes| decode_response(&bytes);
+        let with_vote = envelope::encode(MessageKind::AttachReply, &Ok::<_, JoinRejection>(vote)).unwrap();
+        assert_eq!(answer(with_vote), Some(Ok(Some(vote))));
+        let older = envelope::encode(MessageKind::AttachReply, &Ok::<(), JoinRejection>(())).unwrap();
         assert_eq!(answer(older), Some(Ok(None)));
-        let refused = envelope::encode(Kind::AttachReply, &Err::<(), _>(JoinRefusal::Removed)).unwrap();
-        assert_eq!(answer(refused), Some(Err(JoinRefusal::Removed)));
+        let rejection =
+            envelope::encode(MessageKind::AttachReply, &Err::<(), _>(JoinRejection::Removed)).unwrap();
+        assert_eq!(answer(rejection), Some(Err(JoinRejection::Removed)));
         assert_eq!(answer(Bytes::from_static(b"SL")), None);
     }
 }

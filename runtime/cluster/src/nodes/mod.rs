@@ -1,7 +1,7 @@
-//! Who the nodes are, and how to reach them: their identities and names, joining, and messages on their way.
+//! Node identities and connectivity: addresses, joining, and outgoing messages.
 
 pub mod identity;
 pub mod join;
 pub mod outbox;
+pub(crate) mod peer_address;
 pub mod peers;
-pub(crate) mod place;

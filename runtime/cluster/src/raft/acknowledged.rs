@@ -1,11 +1,11 @@
-//! Which entries of the control log the members have acknowledged. The others may rest on these: a node that
-//! has come back with an older copy of its disk lacks some, and must not take part.
+//! Tracks the control log entries that each member has acknowledged. Other nodes may rely on these entries,
+//! so a node that restarts from an older copy of its disk and lacks some must not participate.
 //!
-//! Whoever leads notes them, and keeps them for as long as its process runs, whoever leads then. A node that
-//! starts asks everybody. Only committed entries count, since another leader may have had a member delete
-//! what was not; and only those on the disk that the node has, since one whose logs were lost rightly begins
-//! anew, on another one. A leader's own entries are not noted: they can be committed before they are on its
-//! disk.
+//! A leader records acknowledgements and keeps them until its process exits, even after losing leadership. A
+//! starting node queries all peers. Only committed entries count, because a later leader may have truncated
+//! uncommitted ones. Only entries on the node's current disk count, because a node that lost its logs
+//! legitimately starts over with a new disk. A leader's own entries are not recorded, because they can commit
+//! before they reach its disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,75 +14,74 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use shardloom_protocol::envelope::{self, EnvelopeError, Kind};
+use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::{DiskId, NodeId};
 use tokio::time::{Instant, timeout_at};
 
-use super::applied::Applied;
+use super::applied::SharedAppliedState;
 use super::config::LogId;
 use crate::nodes::join::ATTACH_WAIT;
 use crate::nodes::peers::Peers;
 
-/// How long a node that starts waits for the others once one has answered: the start of a node whose peers are down is late by no more.
+/// How long a starting node waits for further responses after the first. This limits the startup delay when
+/// peers are down.
 const OTHERS_WAIT: Duration = Duration::from_millis(300);
 
-/// What this process has heard the members acknowledge while it led.
+/// The acknowledgements that this process received while it was the leader.
 #[derive(Debug)]
-pub struct Acknowledged {
-    applied: Arc<Applied>,
+pub struct AckTracker {
+    applied: Arc<SharedAppliedState>,
     members: Mutex<BTreeMap<NodeId, (DiskId, LogId)>>,
 }
 
-impl Acknowledged {
-    /// Begins empty; `applied` says which disk a member has.
-    pub fn new(applied: Arc<Applied>) -> Acknowledged {
-        Acknowledged { applied, members: Mutex::default() }
+impl AckTracker {
+    /// Creates an empty tracker. `applied` provides each member's disk.
+    pub fn new(applied: Arc<SharedAppliedState>) -> AckTracker {
+        AckTracker { applied, members: Mutex::default() }
     }
 
     fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, (DiskId, LogId)>> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The disk that a member has, as far as this node knows. To be looked up before the member is asked: a
-    /// later one has acknowledged nothing of it.
+    /// Returns a member's disk, if known. Call this before sending the request, because a later disk has not
+    /// acknowledged it.
     pub(super) fn disk_of(&self, node: NodeId) -> Option<DiskId> {
         Some(self.applied.read().control.as_ref()?.members.get(&node)?.disk)
     }
 
-    /// Notes that a member has all up to a committed entry on this disk.
-    pub(super) fn note(&self, node: NodeId, disk: DiskId, committed: LogId) {
+    /// Records that a member has all entries up to `committed` on `disk`.
+    pub(super) fn record(&self, node: NodeId, disk: DiskId, committed: LogId) {
         let mut members = self.members();
         let known = members.entry(node).or_insert((disk, committed));
         *known = if known.0 == disk { (disk, known.1.max(committed)) } else { (disk, committed) };
     }
 
-    /// Tells a member what it has acknowledged.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are no such question.
-    pub fn answer(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
-        let disk: DiskId = envelope::decode(Kind::Acknowledged, body)?;
-        let known = self.members().get(&from).filter(|(of, _)| *of == disk).map(|(_, entry)| *entry);
-        envelope::encode(Kind::AcknowledgedReply, &known)
+    /// Handles a member's request for the newest entry that it has acknowledged.
+    pub fn handle_request(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+        let disk: DiskId = envelope::decode(MessageKind::Acknowledged, body)?;
+        let known =
+            self.members().get(&from).filter(|(known_disk, _)| *known_disk == disk).map(|(_, entry)| *entry);
+        envelope::encode(MessageKind::AcknowledgedReply, &known)
     }
 }
 
-/// Asks all others for the newest entry that this node has acknowledged from this disk. None where nobody
-/// knows: older builds do not.
+/// Queries all peers for the newest entry that this node has acknowledged from `disk`. Returns `None` if no
+/// peer knows. Older builds do not track this.
 ///
 /// # Cancel safety
 ///
-/// Nothing is lost.
-pub(crate) async fn ask(peers: &Peers, disk: DiskId) -> Option<LogId> {
-    let body = envelope::encode(Kind::Acknowledged, &disk).ok()?;
-    let asked = peers.known().into_iter().map(|node| peers.request_control(node, body.clone(), ATTACH_WAIT));
-    let mut asked: FuturesUnordered<_> = asked.collect();
+/// Cancel safe.
+pub(crate) async fn query_peers(peers: &Peers, disk: DiskId) -> Option<LogId> {
+    let body = envelope::encode(MessageKind::Acknowledged, &disk).ok()?;
+    let requests =
+        peers.known().into_iter().map(|node| peers.request_control(node, body.clone(), ATTACH_WAIT));
+    let mut requests: FuturesUnordered<_> = requests.collect();
     let (mut deadline, mut newest) = (Instant::now() + ATTACH_WAIT, None);
-    while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
+    while let Ok(Some(answer)) = timeout_at(deadline, requests.next()).await {
         let Ok(answer) = answer else { continue };
         deadline = deadline.min(Instant::now() + OTHERS_WAIT);
-        let known = envelope::decode::<Option<LogId>>(Kind::AcknowledgedReply, &answer);
+        let known = envelope::decode::<Option<LogId>>(MessageKind::AcknowledgedReply, &answer);
         newest = newest.max(known.ok().flatten());
     }
     newest
@@ -101,26 +100,31 @@ mod tests {
         LogId::new(CommittedLeaderId::new(term, NodeId(1)), index)
     }
 
-    fn told(known: &Acknowledged, disk: DiskId) -> Option<LogId> {
-        let question = envelope::encode(Kind::Acknowledged, &disk).unwrap();
-        envelope::decode(Kind::AcknowledgedReply, &known.answer(NODE, &question).unwrap()).unwrap()
+    fn query(known: &AckTracker, disk: DiskId) -> Option<LogId> {
+        let request = envelope::encode(MessageKind::Acknowledged, &disk).unwrap();
+        envelope::decode(MessageKind::AcknowledgedReply, &known.handle_request(NODE, &request).unwrap())
+            .unwrap()
     }
 
     #[test]
-    fn a_member_is_told_the_newest_entry_that_it_has_acknowledged_from_the_disk_that_it_has() {
-        let known = Acknowledged::new(Arc::new(Applied::new(AppliedState::default())));
-        assert_eq!(told(&known, DiskId(1)), None);
-        known.note(NODE, DiskId(1), entry(2, 9));
-        known.note(NODE, DiskId(1), entry(2, 8));
-        assert_eq!(told(&known, DiskId(1)), Some(entry(2, 9)), "an old copy that answers takes nothing back");
-        known.note(NODE, DiskId(2), entry(3, 4));
-        assert_eq!((told(&known, DiskId(1)), told(&known, DiskId(2))), (None, Some(entry(3, 4))));
+    fn reports_newest_ack_per_disk() {
+        let known = AckTracker::new(Arc::new(SharedAppliedState::new(AppliedState::default())));
+        assert_eq!(query(&known, DiskId(1)), None);
+        known.record(NODE, DiskId(1), entry(2, 9));
+        known.record(NODE, DiskId(1), entry(2, 8));
+        assert_eq!(
+            query(&known, DiskId(1)),
+            Some(entry(2, 9)),
+            "an old copy that answers takes nothing back"
+        );
+        known.record(NODE, DiskId(2), entry(3, 4));
+        assert_eq!((query(&known, DiskId(1)), query(&known, DiskId(2))), (None, Some(entry(3, 4))));
     }
 
     #[test]
-    fn the_question_and_the_answer_are_pinned() {
-        assert_eq!(&envelope::encode(Kind::Acknowledged, &DiskId(5)).unwrap()[..4], b"SL\x01\x13");
-        let answer = envelope::encode(Kind::AcknowledgedReply, &Some(entry(3, 4))).unwrap();
+    fn encoding_is_stable() {
+        assert_eq!(&envelope::encode(MessageKind::Acknowledged, &DiskId(5)).unwrap()[..4], b"SL\x01\x13");
+        let answer = envelope::encode(MessageKind::AcknowledgedReply, &Some(entry(3, 4))).unwrap();
         assert_eq!(&answer[..], b"SL\x01\x14\x01\x03\x01\x04");
     }
 }

@@ -1,4 +1,4 @@
-//! The applied control state, for everybody who reads it.
+//! Shared access to the applied control state.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
@@ -8,32 +8,32 @@ use tokio::sync::watch;
 
 use super::config::LogId;
 use shardloom_control::ControlState;
-use shardloom_control::level::{LEVEL_MIN, Level};
+use shardloom_control::level::{FormatLevel, LEVEL_MIN};
 
-/// The last applied entry, the members of the control group, and the control state: one consistent reading.
+/// A consistent view of the last applied entry, the Raft membership and the control state.
 #[derive(Clone, Debug, Default)]
 pub struct AppliedState {
     /// The last applied entry.
     pub last: Option<LogId>,
-    /// Voters and learners of the control group.
+    /// Voters and learners of the Raft group.
     pub membership: StoredMembership<NodeId, EmptyNode>,
-    /// The control state, once the cluster has been founded.
+    /// The control state, once the cluster has been bootstrapped.
     pub control: Option<ControlState>,
 }
 
-/// The applied control state, shared between the state machine (which writes) and everybody else.
+/// The applied control state, written by the state machine and shared with all readers.
 #[derive(Debug)]
-pub struct Applied {
+pub struct SharedAppliedState {
     state: RwLock<AppliedState>,
     index: watch::Sender<u64>,
 }
 
-/// Told to the protocol's shell for every batch of applied entries.
+/// Sent to the protocol shell for each batch of applied entries.
 #[derive(Debug)]
 pub struct AppliedEvent {
     /// Index of the last entry in the batch.
     pub index: u64,
-    /// The newest proposal up to there.
+    /// The newest proposal up to that index.
     pub newest_proposal: Epoch,
     /// Shards whose assignment changed.
     pub changed: Vec<ShardId>,
@@ -42,8 +42,8 @@ pub struct AppliedEvent {
 }
 
 impl AppliedState {
-    /// The level of formats that the cluster is at.
-    pub fn level(&self) -> Level {
+    /// Returns the cluster's format level.
+    pub fn level(&self) -> FormatLevel {
         self.control.as_ref().map_or(LEVEL_MIN, ControlState::level)
     }
 
@@ -52,20 +52,19 @@ impl AppliedState {
     }
 }
 
-impl Applied {
-    /// Shares a state.
-    pub(super) fn new(state: AppliedState) -> Applied {
+impl SharedAppliedState {
+    pub(super) fn new(state: AppliedState) -> SharedAppliedState {
         let index = state.last.map_or(0, |id| id.index);
-        Applied { state: RwLock::new(state), index: watch::channel(index).0 }
+        SharedAppliedState { state: RwLock::new(state), index: watch::channel(index).0 }
     }
 
-    /// Lets `change` change the state. Who waits for the index is not told yet.
+    /// Modifies the state without notifying index watchers.
     pub(super) fn write<T>(&self, change: impl FnOnce(&mut AppliedState) -> T) -> T {
         change(&mut self.state.write().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Tells who waits that everything up to `index` is applied.
-    pub(super) fn reached(&self, index: u64) {
+    /// Notifies watchers that all entries up to `index` are applied.
+    pub(super) fn publish_index(&self, index: u64) {
         self.index.send_replace(index);
     }
 
@@ -74,12 +73,12 @@ impl Applied {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The level of formats that the cluster is at, as far as this node knows.
-    pub fn level(&self) -> Level {
+    /// Returns the cluster's format level, as known to this node.
+    pub fn level(&self) -> FormatLevel {
         self.read().level()
     }
 
-    /// Index of the last applied entry, as it grows.
+    /// Returns a watch on the index of the last applied entry.
     pub fn index(&self) -> watch::Receiver<u64> {
         self.index.subscribe()
     }
@@ -87,6 +86,6 @@ impl Applied {
     pub(super) fn replace(&self, next: AppliedState) {
         let index = next.last.map_or(0, |id| id.index);
         self.write(|state| *state = next);
-        self.reached(index);
+        self.publish_index(index);
     }
 }

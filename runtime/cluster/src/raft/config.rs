@@ -1,4 +1,4 @@
-//! The types and the timing of the control group.
+//! Type definitions and timing for the Raft group.
 
 use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
@@ -6,21 +6,21 @@ use shardloom_sharding::ids::NodeId;
 
 use shardloom_control::{ControlCommand, ControlReply};
 
-/// How the control group is timed.
+/// Timing of the Raft group.
 ///
-/// openraft 0.9 starts an election after the *maximum* election timeout plus a random one between the minimum and the
-/// maximum. With the defaults a dead leader is noticed after 0.8 to 1.0 s, and a follower that is starved for half a second on a busy
-/// machine does not call an election.
+/// openraft 0.9 starts an election after the *maximum* election timeout plus a random one between the minimum
+/// and the maximum. With the defaults, a dead leader is detected after 0.8 to 1.0 s, and a follower that is
+/// starved for half a second on a busy machine does not start an election.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftTiming {
-    /// Milliseconds between two heartbeats.
+    /// The interval between heartbeats.
     pub heartbeat_ms: u64,
-    /// Milliseconds, the least random part of an election timeout.
+    /// The minimum random part of the election timeout.
     pub election_min_ms: u64,
-    /// Milliseconds, the fixed part and the greatest random part of an election timeout.
+    /// The fixed part of the election timeout, and the maximum of its random part.
     pub election_max_ms: u64,
-    /// Entries between two snapshots of the control state; the log before the last snapshot is given up.
+    /// Entries between snapshots of the control state. The log before the last snapshot is purged.
     pub snapshot_every: u64,
 }
 
@@ -30,19 +30,17 @@ impl Default for RaftTiming {
     }
 }
 
-/// Entries that stay in the log behind a snapshot, so that a node that is a little late does not need the snapshot.
-const LOG_KEPT_BEHIND_SNAPSHOT: u64 = 500;
-/// Entries in one append at most: the control log is small, and a proposal of 10,000 shards is some 50 KB.
+/// Entries retained behind a snapshot, so that a slightly lagging node does not need the snapshot.
+const LOG_RETAINED_BEHIND_SNAPSHOT: u64 = 500;
+/// The maximum number of entries per append. The control log is small, and a proposal for 10,000 shards is
+/// about 50 KB.
 const APPEND_ENTRIES_MAX: u64 = 64;
 /// Milliseconds to install a snapshot, in addition to a transfer time that grows with its size.
 const SNAPSHOT_INSTALL_MS: u64 = 10_000;
 
 impl RaftTiming {
-    /// Makes openraft's configuration of it.
-    ///
-    /// # Errors
-    ///
-    /// The values contradict each other (an election timeout below the heartbeat, say).
+    /// Builds the openraft configuration. Fails if the values conflict, such as an election timeout below the
+    /// heartbeat interval.
     pub fn config(&self) -> Result<Config, ConfigError> {
         Config {
             cluster_name: "shardloom".into(),
@@ -50,8 +48,8 @@ impl RaftTiming {
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            replication_lag_threshold: self.snapshot_every + LOG_KEPT_BEHIND_SNAPSHOT,
-            max_in_snapshot_log_to_keep: LOG_KEPT_BEHIND_SNAPSHOT,
+            replication_lag_threshold: self.snapshot_every + LOG_RETAINED_BEHIND_SNAPSHOT,
+            max_in_snapshot_log_to_keep: LOG_RETAINED_BEHIND_SNAPSHOT,
             max_payload_entries: APPEND_ENTRIES_MAX,
             install_snapshot_timeout: SNAPSHOT_INSTALL_MS,
             ..Config::default()
@@ -61,7 +59,7 @@ impl RaftTiming {
 }
 
 openraft::declare_raft_types!(
-    /// The control group: commands in, replies out, addresses kept elsewhere.
+    /// The Raft group's types. Node addresses are stored elsewhere.
     pub TypeConfig:
         D = ControlCommand,
         R = ControlReply,
@@ -72,11 +70,10 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft::TokioRuntime,
 );
 
-/// The control group of this node.
+/// This node's Raft instance.
 pub type Raft = openraft::Raft<TypeConfig>;
-/// The place of an entry in the control log.
+/// The position of an entry in the control log.
 pub type LogId = openraft::LogId<NodeId>;
 /// An entry of the control log.
 pub type Entry = openraft::Entry<TypeConfig>;
-/// What openraft tells of itself.
 pub type RaftMetrics = openraft::RaftMetrics<NodeId, EmptyNode>;

@@ -1,123 +1,127 @@
-//! When this leader last sent a heartbeat that a quorum has since acknowledged (rule 17).
+//! Tracks when this leader last sent a heartbeat that a quorum has since acknowledged (rule 17).
 //!
-//! openraft counts an acknowledgement from the sending too, but publishes it as an age at the time of its last report, on a clock that
-//! stops with the machine. The leader's right to grant leases rests on this figure, so it is kept here, on our own clock.
+//! openraft also measures acknowledgements from the send time, but publishes an age as of its last report, on
+//! a clock that stops during suspend. The leader's right to grant leases depends on this value, so it is
+//! tracked here on our own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use shardloom_sharding::ids::{NodeId, Term};
-use shardloom_sharding::protocol::earlier_leaders::LastHeard;
+use shardloom_sharding::protocol::earlier_leaders::LastHeartbeats;
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::protocol::timing::Time;
-use shardloom_sharding::protocol::voters::quorum_heard;
+use shardloom_sharding::protocol::voters::quorum_ack_time;
 
-/// Which heartbeats were acknowledged. Shared by the network and the log (which write) and the leader's shell
-/// (which reads).
+/// The record of acknowledged heartbeats. The network and the log write it, and the leader's shell reads it.
 #[derive(Debug)]
 pub struct HeartbeatLedger {
     me: NodeId,
-    rows: Mutex<Rows>,
+    state: Mutex<LedgerState>,
 }
 
 #[derive(Debug)]
-struct Rows {
-    /// For each peer, the term and the sending time of the newest append that it acknowledged.
+struct LedgerState {
+    /// For each peer, the term and send time of the newest append that it acknowledged.
     acknowledged: BTreeMap<NodeId, (u64, Time)>,
-    /// The term in which this node voted last, and for whom.
+    /// The term and candidate of this node's last vote.
     vote: Option<(u64, NodeId)>,
-    /// Whether it was this process that voted.
+    /// Whether this process cast that vote.
     voted_here: bool,
-    /// What was sent before counts for nothing: the clock has stood still since.
+    /// Heartbeats sent before this time are ignored, because the clock has stalled since.
     since: Time,
-    /// The leaders that this node has heard, itself among them.
-    last_heard: LastHeard,
+    /// The leaders that this node has heard from, including itself.
+    last_heard: LastHeartbeats,
 }
 
 impl HeartbeatLedger {
-    /// That of node `me`, whose process begins now.
+    /// Creates the ledger for node `me`, whose process starts at `now`.
     pub fn new(me: NodeId, now: Time) -> HeartbeatLedger {
-        let rows = Rows {
+        let state = LedgerState {
             acknowledged: BTreeMap::new(),
             vote: None,
             voted_here: false,
             since: Time(0),
-            last_heard: LastHeard::new(now),
+            last_heard: LastHeartbeats::new(now),
         };
-        HeartbeatLedger { me, rows: Mutex::new(rows) }
+        HeartbeatLedger { me, state: Mutex::new(state) }
     }
 
-    fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LedgerState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that `peer` acknowledged an append of `term` that was sent at `sent`.
+    /// Records that `peer` acknowledged an append of `term` that was sent at `sent`.
     pub fn acknowledge(&self, peer: NodeId, term: u64, sent: Time) {
-        let mut rows = self.rows();
-        if sent < rows.since {
+        let mut state = self.lock();
+        if sent < state.since {
             return;
         }
-        let row = rows.acknowledged.entry(peer).or_insert((term, sent));
+        let row = state.acknowledged.entry(peer).or_insert((term, sent));
         *row = (*row).max((term, sent));
     }
 
-    /// When the newest append of `term` was sent that `peer` has acknowledged.
+    /// Returns the send time of the newest append of `term` that `peer` has acknowledged.
     pub fn last_sent(&self, peer: NodeId, term: u64) -> Option<Time> {
-        let rows = self.rows();
-        rows.acknowledged.get(&peer).filter(|(in_term, _)| *in_term == term).map(|(_, sent)| *sent)
+        let state = self.lock();
+        state.acknowledged.get(&peer).filter(|(in_term, _)| *in_term == term).map(|(_, sent)| *sent)
     }
 
-    /// Notes for whom this node votes; before anybody else hears of it.
+    /// Records this node's vote. Must be called before any other node learns of it.
     pub fn vote(&self, term: u64, candidate: NodeId, clock: impl FnOnce() -> Time) {
-        let mut rows = self.rows();
-        // Until now it may have led, and counted itself: see `quorum_sent_at`.
-        if let Some((led, _)) = rows.vote.filter(|(voted, whom)| *whom == self.me && *voted < term) {
-            // Read under the lock: it may have counted itself until it was taken.
-            rows.last_heard.heartbeat(Term(led), clock());
+        let mut state = self.lock();
+        // The node may have been leader until now, counting itself in the quorum. See `quorum_sent_at`.
+        if let Some((led, _)) = state.vote.filter(|(voted, voted_for)| *voted_for == self.me && *voted < term)
+        {
+            // Read the clock under the lock, because the node may have counted itself until the lock was
+            // taken.
+            state.last_heard.record(Term(led), clock());
         }
-        rows.vote = Some((term, candidate));
-        rows.voted_here = true;
+        state.vote = Some((term, candidate));
+        state.voted_here = true;
     }
 
-    /// Notes for whom the process before this one has voted.
-    pub fn recall(&self, term: u64, candidate: NodeId) {
-        self.rows().vote = Some((term, candidate));
+    /// Restores the vote of the previous process.
+    pub fn restore_vote(&self, term: u64, candidate: NodeId) {
+        self.lock().vote = Some((term, candidate));
     }
 
-    /// Whether this node was elected in this term in this process. One that starts again may go on in its term: then it has
-    /// itself granted leases that it does not know.
+    /// Returns whether this process won the election for `term`. A restarted leader may resume its term, and
+    /// then does not know which leases it has granted.
     pub fn was_elected_here(&self, term: Term) -> bool {
-        let rows = self.rows();
-        rows.voted_here && rows.vote == Some((term.0, self.me))
+        let state = self.lock();
+        state.voted_here && state.vote == Some((term.0, self.me))
     }
 
-    /// Notes an append of the leader of this term that has come here; before it can be accepted.
-    pub fn arrived(&self, term: u64, now: Time) {
-        self.rows().last_heard.heartbeat(Term(term), now);
+    /// Records an incoming append from the leader of `term`. Must be called before the append can be
+    /// accepted.
+    pub fn record_append(&self, term: u64, now: Time) {
+        self.lock().last_heard.record(Term(term), now);
     }
 
-    /// When this node last heard a leader of an earlier term, itself included; none before it follows that of this term, or a
-    /// later one: it could still accept what an earlier one sends.
-    pub fn earlier_heard(&self, term: Term) -> Option<Time> {
-        let rows = self.rows();
-        let follows = rows.vote.is_some_and(|(voted, _)| voted >= term.0);
-        rows.last_heard.before(term).filter(|_| follows)
+    /// Returns when this node last heard from a leader of an earlier term, including itself. Returns `None`
+    /// until it follows the leader of `term` or later, because it could still accept appends from an earlier
+    /// one.
+    pub fn last_heard_before(&self, term: Term) -> Option<Time> {
+        let state = self.lock();
+        let follows = state.vote.is_some_and(|(voted, _)| voted >= term.0);
+        state.last_heard.before(term).filter(|_| follows)
     }
 
-    /// The clock has stood still until now: nobody knows how long ago the heartbeats before were sent.
-    pub fn stood_still(&self, now: Time) {
-        let mut rows = self.rows();
-        rows.acknowledged.clear();
-        rows.since = now;
+    /// Records that the clock was stalled until `now`, which makes the age of earlier heartbeats unknown.
+    pub fn record_stall(&self, now: Time) {
+        let mut state = self.lock();
+        state.acknowledged.clear();
+        state.since = now;
     }
 
-    /// The newest moment such that a majority of each set of voters has acknowledged an append of `term` that
-    /// was sent then or later. The leader, if a voter, acknowledges at `now`, unless it has voted for
-    /// somebody else since: openraft may not have told it yet that it leads no more.
+    /// Returns the latest time such that a majority of each voter set has acknowledged an append of `term`
+    /// sent at or after it. If the leader is a voter, it counts as acknowledging at `now`, unless it has
+    /// since voted for another node: openraft may not have reported the loss of leadership yet.
     pub fn quorum_sent_at(&self, term: u64, voters: &[BTreeSet<NodeId>], now: Time) -> Option<Time> {
-        let rows = self.rows();
-        quorum_heard(AllRules, voters, |voter| match rows.acknowledged.get(&voter) {
-            _ if voter == self.me => (rows.vote == Some((term, self.me))).then_some(now),
+        let state = self.lock();
+        quorum_ack_time(AllRules, voters, |voter| match state.acknowledged.get(&voter) {
+            _ if voter == self.me => (state.vote == Some((term, self.me))).then_some(now),
             Some(&(in_term, sent)) if in_term == term => Some(sent),
             _ => None,
         })
@@ -137,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_acknowledgement_of_the_same_term_counts() {
+    fn newest_ack_of_term_counts() {
         let ledger = HeartbeatLedger::new(A, Time(0));
         ledger.vote(4, A, || Time(1));
         let at = |now| ledger.quorum_sent_at(4, &three(), Time(now));
@@ -153,11 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_from_before_a_standstill_count_for_nothing_however_late_they_are_acknowledged() {
+    fn ignores_heartbeats_sent_before_stall() {
         let ledger = HeartbeatLedger::new(A, Time(0));
         ledger.vote(4, A, || Time(1));
         ledger.acknowledge(B, 4, Time(50));
-        ledger.stood_still(Time(60));
+        ledger.record_stall(Time(60));
         ledger.acknowledge(C, 4, Time(55));
         assert_eq!(ledger.quorum_sent_at(4, &three(), Time(61)), None);
         ledger.acknowledge(B, 4, Time(62));
@@ -165,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_has_voted_for_another_does_not_count_itself() {
+    fn deposed_leader_does_not_count_itself() {
         let ledger = HeartbeatLedger::new(A, Time(0));
         ledger.vote(4, A, || Time(1));
         ledger.acknowledge(C, 4, Time(50));
@@ -175,23 +179,23 @@ mod tests {
     }
 
     #[test]
-    fn who_has_led_was_heard_until_it_voted_for_another() {
+    fn leader_counts_as_heard_until_deposed() {
         let ledger = HeartbeatLedger::new(A, Time(5));
         ledger.vote(4, A, || Time(10));
-        assert_eq!(ledger.earlier_heard(Term(4)), Some(Time(5)));
-        assert_eq!(ledger.earlier_heard(Term(5)), None, "it would still hear the leader of term 4");
+        assert_eq!(ledger.last_heard_before(Term(4)), Some(Time(5)));
+        assert_eq!(ledger.last_heard_before(Term(5)), None, "it would still hear the leader of term 4");
         ledger.vote(5, B, || Time(70));
-        assert_eq!(ledger.earlier_heard(Term(5)), Some(Time(70)));
-        ledger.arrived(5, Time(90));
-        assert_eq!(ledger.earlier_heard(Term(5)), Some(Time(70)));
+        assert_eq!(ledger.last_heard_before(Term(5)), Some(Time(70)));
+        ledger.record_append(5, Time(90));
+        assert_eq!(ledger.last_heard_before(Term(5)), Some(Time(70)));
         ledger.vote(6, C, || Time(100));
-        assert_eq!(ledger.earlier_heard(Term(6)), Some(Time(90)));
+        assert_eq!(ledger.last_heard_before(Term(6)), Some(Time(90)));
     }
 
     #[test]
-    fn who_goes_on_in_the_term_of_the_process_before_was_not_elected_here() {
+    fn resumed_term_is_not_elected_here() {
         let ledger = HeartbeatLedger::new(A, Time(5));
-        ledger.recall(4, A);
+        ledger.restore_vote(4, A);
         assert!(!ledger.was_elected_here(Term(4)));
         ledger.vote(5, A, || Time(9));
         assert!(ledger.was_elected_here(Term(5)) && !ledger.was_elected_here(Term(4)));

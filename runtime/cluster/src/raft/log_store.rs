@@ -1,13 +1,14 @@
-//! The control log and the votes, in the node's write-ahead log.
+//! Stores the control log and votes in the node's write-ahead log.
 //!
 //! ```text
 //! entry:  'S' 'L' 'c' 'e'  version:u8  postcard(openraft entry)
 //! vote, committed, purged:  'S' 'L' 'c' 'r'  version:u8  postcard(value)
 //! ```
 //!
-//! The version of an entry is one above the level of formats that it needs, so that a build that is too old for it says so. Registers stay at 2.
+//! An entry's version is its required format level plus one, so that an older build can report that it is too
+//! old. Registers always have version 2.
 //!
-//! openraft counts entries from 0, logs of the write-ahead log from 1: an entry stands one place further there.
+//! openraft numbers entries from 0 and the write-ahead log numbers them from 1, so indexes are offset by one.
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
@@ -26,74 +27,74 @@ use super::config::{Entry, LogId, TypeConfig};
 use super::heartbeats::HeartbeatLedger;
 use super::snapshots::SnapshotStore;
 use crate::clock;
-use crate::formats::{NewerBuild, Outdated, highest};
+use crate::formats::{NewerBuildError, OutdatedSignal, highest};
 use crate::slots;
-use shardloom_control::level::{LEVEL_MIN, Level};
+use shardloom_control::level::{FormatLevel, LEVEL_MIN};
 
 const ENTRY_MAGIC: [u8; 4] = *b"SLce";
 const REGISTER_MAGIC: [u8; 4] = *b"SLcr";
-/// The version of level 1.
+/// The version at format level 1.
 const VERSION: u8 = 2;
-/// Bytes of entries that one read returns, unless a single entry is larger. It bounds the size of an append.
+/// The maximum bytes of entries per read, unless a single entry is larger. This limits the size of an append.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// Where openraft's entry `index` stands in the write-ahead log.
-fn place(index: u64) -> u64 {
+/// Converts an openraft index to a write-ahead log index.
+fn wal_index(index: u64) -> u64 {
     index.saturating_add(1)
 }
 
-/// openraft's view of the write-ahead log.
+/// openraft's log storage, backed by the write-ahead log.
 #[derive(Debug)]
 pub struct LogStore {
     wal: Wal,
-    outdated: Arc<Outdated>,
-    /// Hears for whom this node votes.
+    outdated: Arc<OutdatedSignal>,
+    /// Notified of this node's votes.
     ledger: Option<Arc<HeartbeatLedger>>,
-    /// What stands for entries that are given up.
+    /// The snapshots that replace purged entries.
     snapshots: Option<Arc<SnapshotStore>>,
-    /// Waits for flushes, to tell openraft; ended with the store.
+    /// Tasks that wait for flushes and notify openraft. Aborted when the store is dropped.
     flushes: JoinSet<()>,
 }
 
 impl LogStore {
-    /// Keeps the control log in `wal`. Entries of a newer build are told to `outdated`.
-    pub fn new(wal: Wal, outdated: Arc<Outdated>) -> LogStore {
+    /// Creates a store on `wal`. Entries from a newer build are reported to `outdated`.
+    pub fn new(wal: Wal, outdated: Arc<OutdatedSignal>) -> LogStore {
         LogStore { wal, outdated, ledger: None, snapshots: None, flushes: JoinSet::new() }
     }
 
-    /// Tells `ledger` of each vote.
+    /// Reports each vote to `ledger`.
     #[must_use]
     pub fn with_ledger(self, ledger: Arc<HeartbeatLedger>) -> LogStore {
         LogStore { ledger: Some(ledger), ..self }
     }
 
-    /// Gives entries up only for snapshots that are written.
+    /// Makes each purge wait until a durable snapshot covers the entries.
     #[must_use]
     pub fn with_snapshots(self, snapshots: Arc<SnapshotStore>) -> LogStore {
         LogStore { snapshots: Some(snapshots), ..self }
     }
 
-    /// The last entry that was purged.
-    pub(crate) fn purged(&self) -> Storage<Option<LogId>> {
+    /// Returns the last purged entry.
+    pub(crate) fn purged(&self) -> LogResult<Option<LogId>> {
         self.register(slots::PURGED)
     }
 
-    fn reader(&self) -> LogReader {
-        LogReader { wal: self.wal.clone(), outdated: self.outdated.clone() }
+    fn reader(&self) -> ControlLogReader {
+        ControlLogReader { wal: self.wal.clone(), outdated: self.outdated.clone() }
     }
 
-    fn register<T: DeserializeOwned>(&self, slot: u64) -> Storage<Option<T>> {
+    fn register<T: DeserializeOwned>(&self, slot: u64) -> LogResult<Option<T>> {
         let value = self.wal.register(slot).map(|bytes| decode(REGISTER_MAGIC, &bytes)).transpose();
         value.map_err(read_error)
     }
 
-    async fn set<T: Serialize>(&self, slot: u64, value: &T) -> Storage<shardloom_store::Ticket> {
+    async fn set<T: Serialize>(&self, slot: u64, value: &T) -> LogResult<shardloom_store::WriteTicket> {
         let record = Record::Set { slot, value: encode_register(value)? };
         self.wal.submit(vec![record]).await.map_err(write_error)
     }
 }
 
-type Storage<T> = Result<T, StorageError<NodeId>>;
+type LogResult<T> = Result<T, StorageError<NodeId>>;
 
 fn write_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
     StorageIOError::write_logs(AnyError::new(&error)).into()
@@ -103,38 +104,38 @@ fn read_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
     StorageIOError::read_logs(AnyError::new(&error)).into()
 }
 
-/// The level of formats that an entry needs.
-pub(super) fn level_of(entry: &Entry) -> Level {
+/// Returns the format level that an entry requires.
+pub(super) fn level_of(entry: &Entry) -> FormatLevel {
     match &entry.payload {
         EntryPayload::Blank | EntryPayload::Membership(_) => LEVEL_MIN,
         EntryPayload::Normal(command) => command.level(),
     }
 }
 
-fn encode<T: Serialize>(magic: [u8; 4], version: u8, value: &T) -> Storage<Bytes> {
+fn encode<T: Serialize>(magic: [u8; 4], version: u8, value: &T) -> LogResult<Bytes> {
     let mut bytes = magic.to_vec();
     bytes.push(version);
     postcard::to_extend(value, bytes).map(Bytes::from).map_err(write_error)
 }
 
-/// An entry as it stands in the write-ahead log.
-pub(crate) fn encode_entry(entry: &Entry) -> Storage<Bytes> {
-    let beyond = u8::try_from(level_of(entry).0 - 1).unwrap_or(u8::MAX);
-    encode(ENTRY_MAGIC, VERSION.saturating_add(beyond), entry)
+/// Encodes an entry for the write-ahead log.
+pub(crate) fn encode_entry(entry: &Entry) -> LogResult<Bytes> {
+    let version_offset = u8::try_from(level_of(entry).0 - 1).unwrap_or(u8::MAX);
+    encode(ENTRY_MAGIC, VERSION.saturating_add(version_offset), entry)
 }
 
-/// A vote, or a place in the log, as it stands in a register.
-pub(crate) fn encode_register<T: Serialize>(value: &T) -> Storage<Bytes> {
+/// Encodes a vote or log position for a register.
+pub(crate) fn encode_register<T: Serialize>(value: &T) -> LogResult<Bytes> {
     encode(REGISTER_MAGIC, VERSION, value)
 }
 
-/// The bytes on disk are no entry or register of the control log.
+/// An error decoding a control log entry or register.
 #[derive(Debug, thiserror::Error)]
-enum Unreadable {
+enum LogDecodeError {
     #[error("not a Raft log entry")]
-    Foreign,
+    BadMagic,
     #[error(transparent)]
-    Newer(#[from] NewerBuild),
+    Newer(#[from] NewerBuildError),
     #[error(
         "the Raft log has format {0}, which this build (format {VERSION}) no longer supports: create a new \
          cluster"
@@ -144,31 +145,31 @@ enum Unreadable {
     Body(#[from] postcard::Error),
 }
 
-fn decode<T: DeserializeOwned>(magic: [u8; 4], bytes: &[u8]) -> Result<T, Unreadable> {
+fn decode<T: DeserializeOwned>(magic: [u8; 4], bytes: &[u8]) -> Result<T, LogDecodeError> {
     let body = match bytes.split_at_checked(5) {
-        Some((head, _)) if head[..4] != magic => return Err(Unreadable::Foreign),
-        Some((head, _)) if head[4] < VERSION => return Err(Unreadable::Older(head[4])),
+        Some((head, _)) if head[..4] != magic => return Err(LogDecodeError::BadMagic),
+        Some((head, _)) if head[4] < VERSION => return Err(LogDecodeError::Older(head[4])),
         Some((head, body)) => {
-            let level = Level(1 + u32::from(head[4] - VERSION));
+            let level = FormatLevel(1 + u32::from(head[4] - VERSION));
             if level > highest() {
-                return Err(NewerBuild { what: "the Raft log", level: Some(level) }.into());
+                return Err(NewerBuildError { what: "the Raft log", level: Some(level) }.into());
             }
             body
         }
-        None => return Err(Unreadable::Foreign),
+        None => return Err(LogDecodeError::BadMagic),
     };
     Ok(postcard::from_bytes(body)?)
 }
 
-/// Reads entries while openraft goes on writing.
+/// Reads entries concurrently with openraft's writes.
 #[derive(Clone, Debug)]
-pub struct LogReader {
+pub struct ControlLogReader {
     wal: Wal,
-    outdated: Arc<Outdated>,
+    outdated: Arc<OutdatedSignal>,
 }
 
-impl LogReader {
-    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Storage<Vec<Entry>> {
+impl ControlLogReader {
+    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> LogResult<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(&start) => start,
             Bound::Excluded(&before) => before + 1,
@@ -179,27 +180,29 @@ impl LogReader {
             Bound::Excluded(&end) => end,
             Bound::Unbounded => u64::MAX,
         };
-        let found =
-            self.wal.read(WalLog::CONTROL, place(start)..place(end), bytes_max).map_err(read_error)?;
+        let found = self
+            .wal
+            .read(WalLog::CONTROL, wal_index(start)..wal_index(end), bytes_max)
+            .map_err(read_error)?;
         let entries = found.iter().map(|(_, bytes)| decode(ENTRY_MAGIC, bytes));
-        entries.collect::<Result<_, Unreadable>>().map_err(|unreadable| {
-            if let Unreadable::Newer(newer) = &unreadable {
-                self.outdated.note(newer.clone());
+        entries.collect::<Result<_, LogDecodeError>>().map_err(|error| {
+            if let LogDecodeError::Newer(newer) = &error {
+                self.outdated.set(newer.clone());
             }
-            read_error(unreadable)
+            read_error(error)
         })
     }
 }
 
-impl RaftLogReader<TypeConfig> for LogReader {
+impl RaftLogReader<TypeConfig> for ControlLogReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Storage<Vec<Entry>> {
+    ) -> LogResult<Vec<Entry>> {
         self.entries(range, usize::MAX)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Storage<Vec<Entry>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> LogResult<Vec<Entry>> {
         self.entries(start..end, READ_BYTES_MAX)
     }
 }
@@ -208,15 +211,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Storage<Vec<Entry>> {
+    ) -> LogResult<Vec<Entry>> {
         self.reader().entries(range, usize::MAX)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = LogReader;
+    type LogReader = ControlLogReader;
 
-    async fn get_log_state(&mut self) -> Storage<LogState<TypeConfig>> {
+    async fn get_log_state(&mut self) -> LogResult<LogState<TypeConfig>> {
         let last_purged_log_id = self.purged()?;
         let last = match (self.wal.first_index(WalLog::CONTROL), self.wal.last_index(WalLog::CONTROL)) {
             (Some(_), Some(last)) => self.reader().entries(last - 1..last, usize::MAX)?.pop(),
@@ -226,47 +229,47 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
-    async fn get_log_reader(&mut self) -> LogReader {
+    async fn get_log_reader(&mut self) -> ControlLogReader {
         self.reader()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Storage<()> {
+    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> LogResult<()> {
         if let Some(ledger) = &self.ledger {
             ledger.vote(vote.leader_id().term, vote.leader_id().node_id, clock::now);
         }
         self.set(slots::VOTE, vote).await?.durable().await.map_err(write_error)
     }
 
-    async fn read_vote(&mut self) -> Storage<Option<Vote<NodeId>>> {
+    async fn read_vote(&mut self) -> LogResult<Option<Vote<NodeId>>> {
         let vote: Option<Vote<NodeId>> = self.register(slots::VOTE)?;
-        // A leader that starts again goes on leading where nobody else was elected meanwhile.
+        // A restarted leader resumes leading if no other node was elected in the meantime.
         if let (Some(vote), Some(ledger)) = (&vote, &self.ledger) {
-            ledger.recall(vote.leader_id().term, vote.leader_id().node_id);
+            ledger.restore_vote(vote.leader_id().term, vote.leader_id().node_id);
         }
         Ok(vote)
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Storage<()> {
-        // Only spares a restart some work: it need not be durable.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> LogResult<()> {
+        // This only saves work after a restart, so it need not be durable.
         self.set(slots::COMMITTED, &committed).await.map(|_| ())
     }
 
-    async fn read_committed(&mut self) -> Storage<Option<LogId>> {
+    async fn read_committed(&mut self) -> LogResult<Option<LogId>> {
         Ok(self.register::<Option<LogId>>(slots::COMMITTED)?.flatten())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Storage<()>
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> LogResult<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut records = Vec::new();
         for entry in entries {
-            let index = place(entry.log_id.index);
+            let index = wal_index(entry.log_id.index);
             let payload = encode_entry(&entry)?;
             records.push(Record::Append { log: WalLog::CONTROL, index, payload });
         }
-        // Small, and nothing goes without it: a full disk must not keep its shards from moving.
+        // Entries are small and essential: a full disk must not prevent its shards from moving.
         let ticket = self.wal.submit_on_reserve(records).await.map_err(write_error)?;
         while self.flushes.try_join_next().is_some() {}
         self.flushes.spawn(async move {
@@ -276,19 +279,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Storage<()> {
-        let record = Record::Truncate { log: WalLog::CONTROL, from: place(log_id.index) };
+    async fn truncate(&mut self, log_id: LogId) -> LogResult<()> {
+        let record = Record::Truncate { log: WalLog::CONTROL, from: wal_index(log_id.index) };
         let ticket = self.wal.submit(vec![record]).await.map_err(write_error)?;
         ticket.durable().await.map_err(write_error)
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Storage<()> {
+    async fn purge(&mut self, log_id: LogId) -> LogResult<()> {
         if let Some(snapshots) = &self.snapshots {
             snapshots.wait_for(log_id.index).await.map_err(write_error)?;
         }
         let records = vec![
             Record::Set { slot: slots::PURGED, value: encode_register(&log_id)? },
-            Record::Purge { log: WalLog::CONTROL, upto: place(log_id.index) },
+            Record::Purge { log: WalLog::CONTROL, upto: wal_index(log_id.index) },
         ];
         self.wal.submit(records).await.map(|_| ()).map_err(write_error)
     }
@@ -299,13 +302,13 @@ mod tests {
     use openraft::CommittedLeaderId;
 
     use shardloom_control::operations::RaiseLevel;
-    use shardloom_store::{Db, DiskSpace, SpaceMarks, WalOptions};
+    use shardloom_store::{Db, DiskSpace, SpaceWatermarks, WalOptions};
 
     use super::*;
     use shardloom_control::ControlCommand;
     use shardloom_control::level::LEVEL;
 
-    fn entry(level: Level) -> Entry {
+    fn entry(level: FormatLevel) -> Entry {
         let raise = ControlCommand::RaiseLevel(RaiseLevel { level, proven: vec![NodeId(1)] });
         Entry {
             log_id: LogId::new(CommittedLeaderId::new(1, NodeId(1)), 7),
@@ -314,40 +317,40 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_log_is_given_up_only_for_a_snapshot_that_is_on_the_disk() {
+    async fn purge_waits_for_durable_snapshot() {
         let dir = tempfile::tempdir().unwrap();
         let (wal, _) = Wal::open(&dir.path().join("wal"), WalOptions::default()).unwrap();
         let db = Db::open(&dir.path().join("raft.db"), "raft").unwrap();
-        let space = DiskSpace::open(dir.path(), SpaceMarks::default()).unwrap();
+        let space = DiskSpace::open(dir.path(), SpaceWatermarks::default()).unwrap();
         let snapshots = Arc::new(SnapshotStore::new(db, space).unwrap());
         let mut log = LogStore::new(wal.clone(), Arc::default()).with_snapshots(snapshots.clone());
-        let upto = entry(Level(1)).log_id;
+        let upto = entry(FormatLevel(1)).log_id;
         {
             let mut purging = std::pin::pin!(log.purge(upto));
-            // As openraft does with one that it has received and is writing.
+            // openraft purges like this while it is still writing a received snapshot.
             assert!(futures::poll!(&mut purging).is_pending());
             assert_eq!(wal.register(slots::PURGED), None);
-            snapshots.covers(upto.index);
+            snapshots.mark_covered(upto.index);
             purging.await.unwrap();
         }
         assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(upto));
-        snapshots.failed();
+        snapshots.mark_failed();
         assert!(log.purge(upto).await.is_err(), "none will be there");
         wal.close().unwrap();
     }
 
     #[test]
-    fn an_entry_that_needs_a_higher_level_than_this_build_reads_is_refused_by_its_version() {
-        let bytes = encode_entry(&entry(Level(2))).unwrap();
+    fn rejects_entry_from_newer_level() {
+        let bytes = encode_entry(&entry(FormatLevel(2))).unwrap();
         assert_eq!(bytes[4], VERSION + 1);
-        assert_eq!(decode::<Entry>(ENTRY_MAGIC, &bytes).unwrap(), entry(Level(2)));
-        let above = Level(LEVEL.0 + 1);
+        assert_eq!(decode::<Entry>(ENTRY_MAGIC, &bytes).unwrap(), entry(FormatLevel(2)));
+        let above = FormatLevel(LEVEL.0 + 1);
         let bytes = encode_entry(&entry(above)).unwrap();
-        let refused = decode::<Entry>(ENTRY_MAGIC, &bytes);
-        let newer = NewerBuild { what: "the Raft log", level: Some(above) };
-        assert!(matches!(refused, Err(Unreadable::Newer(found)) if found == newer));
+        let rejected = decode::<Entry>(ENTRY_MAGIC, &bytes);
+        let newer = NewerBuildError { what: "the Raft log", level: Some(above) };
+        assert!(matches!(rejected, Err(LogDecodeError::Newer(found)) if found == newer));
         let damaged = decode::<Entry>(ENTRY_MAGIC, b"SLce\x02\xff");
-        assert!(matches!(damaged, Err(Unreadable::Body(_))), "damage is no newer build");
-        assert!(matches!(decode::<Entry>(ENTRY_MAGIC, b"SLce\x01"), Err(Unreadable::Older(1))));
+        assert!(matches!(damaged, Err(LogDecodeError::Body(_))), "damage is no newer build");
+        assert!(matches!(decode::<Entry>(ENTRY_MAGIC, b"SLce\x01"), Err(LogDecodeError::Older(1))));
     }
 }

@@ -1,4 +1,4 @@
-//! The control group: openraft over the write-ahead log and the peer streams.
+//! The Raft group: openraft on top of the write-ahead log and the peer streams.
 
 #![allow(clippy::result_large_err, reason = "openraft's own error types, in its own traits")]
 
@@ -6,7 +6,7 @@ pub(crate) mod acknowledged;
 mod applied;
 mod config;
 mod heartbeats;
-pub(crate) mod lead_asks;
+pub(crate) mod leadership_requests;
 mod log_store;
 mod network;
 mod sections;
@@ -17,16 +17,16 @@ mod transfer;
 pub mod voting_right;
 mod write_pause;
 
-pub use acknowledged::Acknowledged;
-pub use applied::{Applied, AppliedEvent, AppliedState};
+pub use acknowledged::AckTracker;
+pub use applied::{AppliedEvent, AppliedState, SharedAppliedState};
 pub use config::{Entry, LogId, Raft, RaftMetrics, RaftTiming, TypeConfig};
 pub use heartbeats::HeartbeatLedger;
 pub use log_store::LogStore;
 #[cfg(test)]
 pub(crate) use log_store::{encode_entry, encode_register};
 pub(crate) use network::transfer_time;
-pub use network::{Answerer, Network, RaftRpc};
+pub use network::{RaftClientFactory, RaftRpc, RaftServer};
 pub use snapshots::{SnapshotError, SnapshotStore};
-pub use sole_voter::{ControlSurvey, StoppedNode};
+pub use sole_voter::{RaftSummary, StoppedNode};
 pub use state_machine::StateMachine;
 pub use write_pause::WritePause;

@@ -1,4 +1,4 @@
-//! openraft's calls to the other members of the control group, over the peer streams.
+//! openraft's RPCs to the other members of the Raft group, over the peer streams.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,35 +14,34 @@ use openraft::raft::{
 };
 use openraft::{EmptyNode, Snapshot, SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
-use shardloom_protocol::envelope::{self, EnvelopeError, Kind};
+use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::NodeId;
 
-use super::acknowledged::Acknowledged;
-use super::applied::Applied;
+use super::acknowledged::AckTracker;
+use super::applied::SharedAppliedState;
 use super::config::{LogId, Raft, TypeConfig};
 use super::heartbeats::HeartbeatLedger;
 use super::log_store::level_of;
 use super::snapshots::SnapshotStore;
-use super::transfer::{Transfer, TransferState, last_of};
+use super::transfer::{AppendTransfer, TransferState, last_log_id};
 use crate::blocking::blocking;
 use crate::clock;
-use crate::formats::{NewerBuild, Outdated, encoded_bytes, highest};
+use crate::formats::{NewerBuildError, OutdatedSignal, encoded_bytes, highest};
 use crate::nodes::peers::{PeerError, Peers};
-use crate::raft::lead_asks;
+use crate::raft::leadership_requests;
 use crate::raft::voting_right::VotingRight;
 
-/// A call of one member of the control group to another.
+/// An RPC between members of the Raft group.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum RaftRpc {
-    /// Entries, or none: a heartbeat.
+    /// Appends entries. An append without entries is a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
-    /// A candidate asks for a vote.
+    /// Requests a vote.
     Vote(VoteRequest<NodeId>),
-    /// The whole state.
+    /// Installs the complete state.
     Snapshot {
         /// The leader's vote.
         vote: Vote<NodeId>,
-        /// What the snapshot covers.
         meta: SnapshotMeta<NodeId, EmptyNode>,
         /// The encoded state.
         data: Bytes,
@@ -54,63 +53,58 @@ pub enum RaftRpc {
 /// The slowest link on which a snapshot still arrives before its deadline, in bytes per second.
 const TRANSFER_RATE_MIN: u64 = 256 << 10;
 
-/// The time that a body of this size may take to arrive.
+/// Returns the time allowed for transferring a body of this size.
 pub(crate) fn transfer_time(bytes: u64) -> Duration {
     Duration::from_millis(bytes * 1_000 / TRANSFER_RATE_MIN)
 }
 
-/// The answer to a [`RaftRpc`]; the text says why the called member could not answer at all.
-type RaftAnswer<T> = Result<T, String>;
+/// The response to a [`RaftRpc`]. The error text explains why the member could not handle the RPC at all.
+type RaftResponse<T> = Result<T, String>;
 
-/// Answers the other members' calls to the control group of this node.
-pub struct Answerer {
-    /// The control group.
+/// Handles Raft RPCs from other members.
+pub struct RaftServer {
     pub raft: Raft,
-    /// Whether this node has a say in elections.
+    /// Whether this node may take part in elections.
     pub voting_right: Arc<VotingRight>,
-    /// Notes which leaders are heard.
+    /// Records appends from leaders.
     pub ledger: Arc<HeartbeatLedger>,
-    /// Where a snapshot that arrives is to be stored.
+    /// Storage for incoming snapshots.
     pub snapshots: Arc<SnapshotStore>,
-    /// Told what only a newer build can read.
-    pub outdated: Arc<Outdated>,
+    /// Notified of data that only a newer build can read.
+    pub outdated: Arc<OutdatedSignal>,
     /// The state that is sent to a member that has lost its snapshot.
-    pub applied: Arc<Applied>,
+    pub applied: Arc<SharedAppliedState>,
 }
 
-impl Answerer {
-    /// Answers one call.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are no such call.
+impl RaftServer {
+    /// Handles one RPC.
     ///
     /// # Cancel safety
     ///
-    /// Dropped before the end, the call may or may not have taken effect: Raft's calls may be lost and repeated.
-    pub async fn answer(&self, body: &Bytes) -> Result<Bytes, EnvelopeError> {
-        let rpc = readable(envelope::decode(Kind::Raft, body)).inspect_err(|unreadable| {
-            // Members are who they say they are, and bytes arrive as they were sent: what does not decode is
-            // of a build that writes more than this one knows.
-            if let Unreadable::Newer(newer) = unreadable {
-                self.outdated.note(newer.clone());
+    /// If cancelled, the RPC may or may not have taken effect. Raft tolerates lost and repeated RPCs.
+    pub async fn handle_request(&self, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+        let rpc = check_readable(envelope::decode(MessageKind::Raft, body)).inspect_err(|unreadable| {
+            // Members are authenticated and the transport does not corrupt data, so an undecodable body must
+            // come from a newer build.
+            if let RpcDecodeError::Newer(newer) = unreadable {
+                self.outdated.set(newer.clone());
             }
         });
         match rpc {
-            Err(Unreadable::Newer(newer)) => reply(Err::<(), NewerBuild>(newer)),
-            Err(Unreadable::Other(error)) => Err(error),
+            Err(RpcDecodeError::Newer(newer)) => reply(Err::<(), NewerBuildError>(newer)),
+            Err(RpcDecodeError::Other(error)) => Err(error),
             Ok(RaftRpc::Vote(_)) if !self.voting_right.is_held() => reply(Err::<VoteResponse<NodeId>, _>(
                 "the node is rejoining after losing its log and cannot vote yet",
             )),
             Ok(RaftRpc::Vote(rpc)) => reply(self.raft.vote(rpc).await),
             Ok(RaftRpc::Append(rpc)) => {
-                self.ledger.arrived(rpc.vote.leader_id().term, clock::now());
+                self.ledger.record_append(rpc.vote.leader_id().term, clock::now());
                 reply(self.raft.append_entries(rpc).await)
             }
             Ok(RaftRpc::Snapshot { vote, meta, data }) => {
-                // openraft answers nothing else while it installs one, heartbeats included: it does not get
-                // one that would have to wait for room. The leader sends it again.
-                if let Err(error) = self.snapshots.make_room(data.len()) {
+                // openraft handles nothing else during an install, not even heartbeats, so reject a snapshot
+                // that would have to wait for disk space. The leader resends it.
+                if let Err(error) = self.snapshots.reserve_space(data.len()) {
                     return reply(Err::<SnapshotResponse<NodeId>, _>(error));
                 }
                 let snapshot = Snapshot { meta, snapshot: Box::new(Vec::from(data)) };
@@ -124,17 +118,17 @@ impl Answerer {
     }
 }
 
-enum Unreadable {
-    Newer(NewerBuild),
+enum RpcDecodeError {
+    Newer(NewerBuildError),
     Other(EnvelopeError),
 }
 
-/// Tells what is of a newer build from what is no message at all.
-fn readable(rpc: Result<RaftRpc, EnvelopeError>) -> Result<RaftRpc, Unreadable> {
-    let newer = |level| Unreadable::Newer(NewerBuild { what: "a Raft message", level });
+/// Distinguishes RPCs from a newer build from malformed messages.
+fn check_readable(rpc: Result<RaftRpc, EnvelopeError>) -> Result<RaftRpc, RpcDecodeError> {
+    let newer = |level| RpcDecodeError::Newer(NewerBuildError { what: "a Raft message", level });
     match rpc {
         Err(EnvelopeError::Body { .. }) => Err(newer(None)),
-        Err(error) => Err(Unreadable::Other(error)),
+        Err(error) => Err(RpcDecodeError::Other(error)),
         Ok(RaftRpc::Append(append)) => match append.entries.iter().map(level_of).max() {
             Some(level) if level > highest() => Err(newer(Some(level))),
             _ => Ok(RaftRpc::Append(append)),
@@ -144,65 +138,70 @@ fn readable(rpc: Result<RaftRpc, EnvelopeError>) -> Result<RaftRpc, Unreadable> 
 }
 
 fn reply<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) -> Result<Bytes, EnvelopeError> {
-    envelope::encode(Kind::RaftReply, &result.map_err(|error| error.to_string()))
+    envelope::encode(MessageKind::RaftReply, &result.map_err(|error| error.to_string()))
 }
 
-/// Makes a line to each member of the control group.
+/// Creates a client for each member of the Raft group.
 #[derive(Clone, Debug)]
-pub struct Network {
+pub struct RaftClientFactory {
     peers: Arc<Peers>,
     ledger: Arc<HeartbeatLedger>,
-    acknowledged: Arc<Acknowledged>,
+    acknowledged: Arc<AckTracker>,
 }
 
-impl Network {
-    /// Calls go through `peers`; acknowledged heartbeats are noted in `ledger`, and entries in
-    /// `acknowledged`.
-    pub fn new(peers: Arc<Peers>, ledger: Arc<HeartbeatLedger>, acknowledged: Arc<Acknowledged>) -> Network {
-        Network { peers, ledger, acknowledged }
+impl RaftClientFactory {
+    /// Creates a factory whose clients send over `peers`. They record acknowledged heartbeats in `ledger`,
+    /// and acknowledged entries in `acknowledged`.
+    pub fn new(
+        peers: Arc<Peers>,
+        ledger: Arc<HeartbeatLedger>,
+        acknowledged: Arc<AckTracker>,
+    ) -> RaftClientFactory {
+        RaftClientFactory { peers, ledger, acknowledged }
     }
 }
 
-impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Line;
+impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
+    type Network = RaftClient;
 
-    async fn new_client(&mut self, target: NodeId, _node: &EmptyNode) -> Line {
-        let Network { peers, ledger, acknowledged } = self.clone();
-        Line { target, peers, ledger, acknowledged, held: None, transfer: None }
+    async fn new_client(&mut self, target: NodeId, _node: &EmptyNode) -> RaftClient {
+        let RaftClientFactory { peers, ledger, acknowledged } = self.clone();
+        RaftClient { target, peers, ledger, acknowledged, matched: None, transfer: None }
     }
 }
 
-/// The line to one member.
+/// The Raft client for one member.
 #[derive(Debug)]
-pub struct Line {
+pub struct RaftClient {
     target: NodeId,
     peers: Arc<Peers>,
     ledger: Arc<HeartbeatLedger>,
-    acknowledged: Arc<Acknowledged>,
-    /// The newest entry that the member has said it holds, since this node leads.
-    held: Option<LogId>,
-    transfer: Option<Transfer>,
+    acknowledged: Arc<AckTracker>,
+    /// The newest entry that the member has acknowledged since this node became leader.
+    matched: Option<LogId>,
+    transfer: Option<AppendTransfer>,
 }
 
-/// Larger appends are sent as a [`Transfer`]. This many bytes take half a default heartbeat at 10 Mbit/s.
+/// Larger appends are sent as a [`AppendTransfer`]. This many bytes take half a default heartbeat at 10
+/// Mbit/s.
 const DIRECT_APPEND_BYTES_MAX: u64 = 64 << 10;
 /// The time that a follower has to store a transfer, in addition to its time on the link.
 const TRANSFER_SLACK: Duration = Duration::from_secs(10);
 
-/// Milliseconds between two tries to reach a member that is out of reach: short, since a lost heartbeat delays a lease.
+/// The delay between attempts to reach an unreachable member. Short, because a lost heartbeat delays a lease.
 const RETRY_MS: u64 = 100;
 
-type CallError = RPCError<NodeId, EmptyNode, RaftError<NodeId>>;
+type RaftRpcError = RPCError<NodeId, EmptyNode, RaftError<NodeId>>;
 
-impl Line {
+impl RaftClient {
     async fn call<T: for<'de> Deserialize<'de>>(
         &self,
         rpc: &RaftRpc,
         bulk: bool,
         deadline: Duration,
-    ) -> Result<T, CallError> {
+    ) -> Result<T, RaftRpcError> {
         let unreachable = |error: &PeerError| RPCError::Unreachable(Unreachable::new(error));
-        let body = envelope::encode(Kind::Raft, rpc)
+        let body = envelope::encode(MessageKind::Raft, rpc)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let reply = if bulk {
             self.peers.fetch_bulk(self.target, body, deadline).await
@@ -210,7 +209,7 @@ impl Line {
             self.peers.request_control(self.target, body, deadline).await
         };
         let reply = reply.map_err(|error| unreachable(&error))?;
-        let answer: RaftAnswer<T> = envelope::decode(Kind::RaftReply, &reply)
+        let answer: RaftResponse<T> = envelope::decode(MessageKind::RaftReply, &reply)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         answer.map_err(|text| RPCError::Network(NetworkError::new(&std::io::Error::other(text))))
     }
@@ -220,39 +219,41 @@ impl Line {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
-    ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
+    ) -> Result<AppendEntriesResponse<NodeId>, RaftRpcError> {
         let term = rpc.vote.leader_id().term;
         let sent = clock::now();
-        let (before, last) = (rpc.prev_log_id, last_of(&rpc));
+        let (before, last) = (rpc.prev_log_id, last_log_id(&rpc));
         let (committed, disk) = (rpc.leader_commit, self.acknowledged.disk_of(self.target));
         let response: AppendEntriesResponse<NodeId> =
             self.call(&RaftRpc::Append(rpc), false, deadline).await?;
         match &response {
             AppendEntriesResponse::HigherVote(_) => return Ok(response),
-            AppendEntriesResponse::Success => self.held = self.held.max(last).max(before),
-            AppendEntriesResponse::PartialSuccess(held) => self.held = self.held.max(*held),
-            AppendEntriesResponse::Conflict if before.is_some() && before <= self.held => {
-                return Err(self.refuse_old_log().await);
+            AppendEntriesResponse::Success => self.matched = self.matched.max(last).max(before),
+            AppendEntriesResponse::PartialSuccess(matched) => self.matched = self.matched.max(*matched),
+            AppendEntriesResponse::Conflict if before.is_some() && before <= self.matched => {
+                return Err(self.reject_old_log().await);
             }
             AppendEntriesResponse::Conflict => {}
         }
         self.ledger.acknowledge(self.target, term, sent);
-        if let (Some(disk), Some(held)) = (disk, self.held.min(committed)) {
-            self.acknowledged.note(self.target, disk, held);
+        if let (Some(disk), Some(matched)) = (disk, self.matched.min(committed)) {
+            self.acknowledged.record(self.target, disk, matched);
         }
         Ok(response)
     }
 
-    /// Sends an append on a stream of its own, so that it does not delay heartbeats and lease renewals.
-    fn start_transfer(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> Result<Transfer, CallError> {
-        let body = envelope::encode(Kind::Raft, &RaftRpc::Append(rpc.clone()))
+    /// Sends an append on a dedicated stream, so that it does not delay heartbeats and lease renewals.
+    fn start_transfer(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> Result<AppendTransfer, RaftRpcError> {
+        let body = envelope::encode(MessageKind::Raft, &RaftRpc::Append(rpc.clone()))
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let (peers, target) = (self.peers.clone(), self.target);
         let deadline = TRANSFER_SLACK + transfer_time(body.len() as u64);
-        Ok(Transfer::start(rpc, async move {
+        Ok(AppendTransfer::start(rpc, async move {
             let Ok(reply) = peers.fetch_bulk(target, body, deadline).await else { return false };
-            let answer =
-                envelope::decode::<RaftAnswer<AppendEntriesResponse<NodeId>>>(Kind::RaftReply, &reply);
+            let answer = envelope::decode::<RaftResponse<AppendEntriesResponse<NodeId>>>(
+                MessageKind::RaftReply,
+                &reply,
+            );
             matches!(answer, Ok(Ok(AppendEntriesResponse::Success)))
         }))
     }
@@ -265,7 +266,7 @@ impl Line {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
-    ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
+    ) -> Result<AppendEntriesResponse<NodeId>, RaftRpcError> {
         let stored = self.transfer.as_ref().filter(|transfer| transfer.state == TransferState::Stored);
         let confirmed = stored.map(|transfer| transfer.last);
         let previous = confirmed.unwrap_or(rpc.prev_log_id);
@@ -290,12 +291,13 @@ impl Line {
         }
     }
 
-    /// The member lacks what it had. It must not count as one that follows: the others may rest on what it has forgotten.
-    async fn refuse_old_log(&self) -> CallError {
+    /// Handles a member that has lost acknowledged entries. It must not count as a follower, because other
+    /// nodes may rely on those entries.
+    async fn reject_old_log(&self) -> RaftRpcError {
         let target = self.target;
         tracing::error!(%target, "peer restarted with an older copy of its log; asking it to shut down");
-        if let Ok(notice) = lead_asks::old_log_notice() {
-            // Where it does not hear, it is told again at the next call.
+        if let Ok(notice) = leadership_requests::old_log_notice() {
+            // A lost notice is sent again on the next RPC.
             let _ = self.peers.request_control(target, notice, Duration::from_millis(RETRY_MS)).await;
         }
         RPCError::Unreachable(Unreachable::new(&std::io::Error::other(
@@ -304,12 +306,12 @@ impl Line {
     }
 }
 
-impl RaftNetwork<TypeConfig> for Line {
+impl RaftNetwork<TypeConfig> for RaftClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
+    ) -> Result<AppendEntriesResponse<NodeId>, RaftRpcError> {
         let deadline = option.hard_ttl();
         if !self.transfer.as_ref().is_some_and(|transfer| transfer.serves(&rpc)) {
             // A heartbeat between two attempts leaves the transfer alone.
@@ -328,7 +330,7 @@ impl RaftNetwork<TypeConfig> for Line {
         &mut self,
         rpc: VoteRequest<NodeId>,
         option: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, CallError> {
+    ) -> Result<VoteResponse<NodeId>, RaftRpcError> {
         self.call(&RaftRpc::Vote(rpc), false, option.hard_ttl()).await
     }
 
@@ -364,28 +366,28 @@ mod tests {
     use super::*;
     use crate::raft::config::Entry;
     use shardloom_control::ControlCommand;
+    use shardloom_control::level::FormatLevel;
     use shardloom_control::level::LEVEL;
-    use shardloom_control::level::Level;
 
     #[test]
-    fn entries_that_only_a_newer_build_reads_are_told_from_what_is_no_message() {
+    fn distinguishes_newer_from_malformed() {
         let append = |level| {
             let raise = ControlCommand::RaiseLevel(RaiseLevel { level, proven: Vec::new() });
             let log_id = LogId::new(CommittedLeaderId::new(1, NodeId(1)), 7);
             let entries = vec![Entry { log_id, payload: EntryPayload::Normal(raise) }];
             let vote = Vote::new_committed(1, NodeId(1));
             let rpc = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-            envelope::encode(Kind::Raft, &RaftRpc::Append(rpc)).unwrap()
+            envelope::encode(MessageKind::Raft, &RaftRpc::Append(rpc)).unwrap()
         };
-        let found = |bytes: &[u8]| match readable(envelope::decode(Kind::Raft, bytes)) {
+        let classify = |bytes: &[u8]| match check_readable(envelope::decode(MessageKind::Raft, bytes)) {
             Ok(_) => "readable",
-            Err(Unreadable::Newer(NewerBuild { level: Some(_), .. })) => "newer",
-            Err(Unreadable::Newer(NewerBuild { level: None, .. })) => "not known",
-            Err(Unreadable::Other(_)) => "no message",
+            Err(RpcDecodeError::Newer(NewerBuildError { level: Some(_), .. })) => "newer",
+            Err(RpcDecodeError::Newer(NewerBuildError { level: None, .. })) => "not known",
+            Err(RpcDecodeError::Other(_)) => "no message",
         };
-        assert_eq!(found(&append(LEVEL)), "readable");
-        assert_eq!(found(&append(Level(LEVEL.0 + 1))), "newer");
-        assert_eq!(found(b"SL\x01\x01\x63"), "not known");
-        assert_eq!(found(b"GET / HTTP/1.1"), "no message");
+        assert_eq!(classify(&append(LEVEL)), "readable");
+        assert_eq!(classify(&append(FormatLevel(LEVEL.0 + 1))), "newer");
+        assert_eq!(classify(b"SL\x01\x01\x63"), "not known");
+        assert_eq!(classify(b"GET / HTTP/1.1"), "no message");
     }
 }

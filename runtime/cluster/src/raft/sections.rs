@@ -1,6 +1,7 @@
-//! What the control state has gained from level 9 on, as snapshots hold it: sections of name, length and bytes.
+//! Snapshot encoding of the control state added since level 9, as sections with a name, a length and bytes.
 //!
-//! A section that is missing has its default. So a new part of the state is one line in each function here.
+//! A missing section takes its default value, so a new part of the state needs only one line in each function
+//! here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,11 +10,11 @@ use serde::de::DeserializeOwned;
 use shardloom_control::ControlState;
 use shardloom_control::admin_operations::OPERATIONS_SINCE;
 
-/// The bytes of each section, by its name.
+/// The bytes of each section, by name.
 pub(super) type Sections = BTreeMap<String, Vec<u8>>;
 
-/// The sections of a state.
-pub(super) fn of(control: &ControlState) -> Result<Sections, postcard::Error> {
+/// Encodes the sections of a state.
+pub(super) fn encode(control: &ControlState) -> Result<Sections, postcard::Error> {
     let mut sections = Sections::from([
         ("backups".to_owned(), postcard::to_stdvec(&control.backups)?),
         ("partial-restores".to_owned(), postcard::to_stdvec(&control.level_4.restores.partial)?),
@@ -25,12 +26,12 @@ pub(super) fn of(control: &ControlState) -> Result<Sections, postcard::Error> {
     Ok(sections)
 }
 
-/// Puts them back into a state.
-pub(super) fn read(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
+/// Decodes the sections into a state.
+pub(super) fn decode_into(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
     control.admin_operations = section(sections, "admin-operations")?;
     control.backups = section(sections, "backups")?;
     Arc::make_mut(&mut control.level_4.restores).partial = section(sections, "partial-restores")?;
-    control.access.limit(section(sections, "token-limits")?);
+    control.access.set_limits(section(sections, "token-limits")?);
     Ok(())
 }
 

@@ -7,9 +7,9 @@
 //! +-----------+---------+----------+---------------------------------------------+
 //! ```
 //!
-//! The checksum covers what follows it. The same bytes travel to members that are too far behind for the log. The version is two above the level of
-//! formats that the cluster is at; what each level above the first has added to the state stands behind it, from that level on.
-//! From level 9 on, that is in named sections.
+//! The checksum covers the bytes after it. The same bytes are sent to members that are too far behind for the
+//! log. The version is the cluster's format level plus two. From level 2 on, each level's additions to the
+//! state are appended in order. From level 9 on, they are stored in named sections.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -24,60 +24,55 @@ use super::applied::AppliedState;
 use super::config::LogId;
 use super::sections;
 use crate::ClusterError;
-use crate::formats::{NewerBuild, encoded_bytes, highest};
+use crate::formats::{NewerBuildError, encoded_bytes, highest};
 use shardloom_control::ControlState;
-use shardloom_control::level::{LEVEL_MIN, Level};
+use shardloom_control::level::{FormatLevel, LEVEL_MIN};
 
-/// The directory of the database in the data directory.
+/// The database's directory within the data directory.
 const NAME: &str = "raft.db";
 const MAGIC: [u8; 4] = *b"SLcs";
-/// The version of level 1.
+/// The version at format level 1.
 const VERSION: u8 = 3;
 const HEADER_BYTES: usize = 9;
 const KEY: &[u8] = b"control";
-/// Room that the database has before a snapshot is written, in bytes, whatever its length.
-const SAVE_ROOM_BYTES: u64 = 4 << 20;
-/// And for each of its bytes: the new one stands beside the old one for a while.
-const SAVE_ROOM_FACTOR: u64 = 4;
-/// How often to look for room.
-const ROOM_POLL: Duration = Duration::from_millis(500);
+/// Space reserved in the database before a snapshot is written, regardless of its size.
+const SAVE_RESERVE_BYTES: u64 = 4 << 20;
+/// Additional space reserved per snapshot byte, because the old and new snapshots coexist briefly.
+const SAVE_RESERVE_FACTOR: u64 = 4;
+/// Interval between checks for free space.
+const SPACE_POLL: Duration = Duration::from_millis(500);
 
-/// Why a snapshot cannot be written or read.
+/// An error reading or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The database refuses.
     #[error("cannot store the control state snapshot")]
     Store(#[from] DbError),
-    /// A snapshot that the log was to be given up for was not written.
+    /// The snapshot that a log purge was waiting for was not written.
     #[error("the control state snapshot was not written")]
     NotWritten,
-    /// Too short, another magic number, or a wrong checksum.
+    /// The snapshot is too short, or has a wrong magic number or checksum.
     #[error("the control state snapshot is damaged")]
     Damaged,
     /// Written by a newer build.
     #[error(transparent)]
-    Newer(#[from] NewerBuild),
+    Newer(#[from] NewerBuildError),
     /// Written by an older build.
     #[error(
         "the snapshot has format {found}, which this build (format {VERSION}) no longer supports: create a \
          new cluster"
     )]
-    OlderVersion {
-        /// Its version.
-        found: u8,
-    },
-    /// The body does not fit its format.
+    OlderVersion { found: u8 },
     #[error("cannot decode the control state snapshot")]
     Body(#[from] postcard::Error),
 }
 
-/// Keeps the newest snapshot.
+/// Stores the newest snapshot.
 #[derive(Debug)]
 pub struct SnapshotStore {
     db: Db,
     table: Table,
     space: DiskSpace,
-    /// Up to which entry the log can be done without, or that nobody will say.
+    /// The last index covered by a durable snapshot, or `None` after a snapshot write has failed.
     covered: watch::Sender<Option<u64>>,
     /// The last index of the snapshot that this process saved last. Held during a save.
     saved: Mutex<u64>,
@@ -93,12 +88,9 @@ impl SnapshotError {
 }
 
 impl SnapshotStore {
-    /// Opens `raft.db`. A damaged database is set aside and replaced by an empty one, so the caller must
-    /// check that the snapshot still reaches the start of the log. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails, or the database is from a newer build.
+    /// Opens `raft.db`. A damaged database is moved aside and replaced by an empty one, so the caller must
+    /// check that the snapshot still reaches the start of the log. Fails if the database is from a newer
+    /// build. Blocks on disk I/O.
     pub fn open(dir: &DataDir, space: &DiskSpace) -> Result<SnapshotStore, ClusterError> {
         let open = |path: &Path| {
             let store = SnapshotStore::new(Db::open(path, "raft")?, space.clone())?;
@@ -106,7 +98,7 @@ impl SnapshotStore {
         };
         let opened = match open(&dir.join(NAME)) {
             Err(error) if error.is_damaged() => {
-                let aside = dir.set_aside(NAME)?;
+                let aside = dir.move_aside(NAME)?;
                 tracing::error!(?error, put_aside = %aside.display(), "raft.db is damaged: rebuilding it");
                 open(&dir.join(NAME))
             }
@@ -118,36 +110,29 @@ impl SnapshotStore {
         })
     }
 
-    /// Uses the table `snapshots` of `db`.
-    ///
-    /// # Errors
-    ///
-    /// The table cannot be opened.
+    /// Creates a store on the `snapshots` table of `db`.
     pub fn new(db: Db, space: DiskSpace) -> Result<SnapshotStore, SnapshotError> {
         let table = db.table("snapshots")?;
         Ok(SnapshotStore { db, table, space, covered: watch::Sender::new(Some(0)), saved: Mutex::new(0) })
     }
 
-    /// The log can be done without up to this entry: a durable snapshot covers it.
-    pub fn covers(&self, index: u64) {
+    /// Records that a durable snapshot covers the log up to `index`.
+    pub fn mark_covered(&self, index: u64) {
         self.covered.send_modify(|covered| *covered = covered.map(|known| known.max(index)));
     }
 
-    /// A snapshot could not be written: the control group is about to end over it.
-    pub fn failed(&self) {
+    /// Records that a snapshot write failed, which is about to stop Raft.
+    pub fn mark_failed(&self) {
         self.covered.send_replace(None);
     }
 
-    /// Waits until a durable snapshot covers this entry. openraft gives up the log for a snapshot that it has received before that is
-    /// written; a node that ended in between could never start again.
-    ///
-    /// # Errors
-    ///
-    /// None will.
+    /// Waits until a durable snapshot covers `index`, and fails if none ever will. openraft purges the log
+    /// for a received snapshot before that snapshot is written, and a node that crashed in between could
+    /// never restart.
     ///
     /// # Cancel safety
     ///
-    /// Nothing has happened.
+    /// Cancel safe.
     pub async fn wait_for(&self, index: u64) -> Result<(), SnapshotError> {
         let mut covered = self.covered.subscribe();
         let found = covered.wait_for(|covered| covered.is_none_or(|covered| covered >= index)).await;
@@ -155,56 +140,41 @@ impl SnapshotStore {
         if found.is_ok_and(|found| found.is_some()) { Ok(()) } else { Err(SnapshotError::NotWritten) }
     }
 
-    /// Waits until there is room for a snapshot of this length: the control group takes an error for the end, and the log keeps everything
-    /// meanwhile.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails.
+    /// Waits until there is disk space for a snapshot of this size. Raft treats any error as fatal, and the
+    /// log retains everything in the meantime.
     ///
     /// # Cancel safety
     ///
-    /// Nothing has happened.
-    pub async fn room(&self, bytes: usize) -> Result<(), SnapshotError> {
-        let mut told = false;
+    /// Cancel safe.
+    pub async fn wait_for_space(&self, bytes: usize) -> Result<(), SnapshotError> {
+        let mut warned = false;
         loop {
-            match self.make_room(bytes) {
-                Err(SnapshotError::Store(error)) if error.is_no_room() => {}
-                made => return made,
+            match self.reserve_space(bytes) {
+                Err(SnapshotError::Store(error)) if error.is_no_space() => {}
+                result => return result,
             }
-            if !std::mem::replace(&mut told, true) {
+            if !std::mem::replace(&mut warned, true) {
                 tracing::warn!("waiting for disk space to store a control state snapshot");
             }
-            tokio::time::sleep(ROOM_POLL).await;
+            tokio::time::sleep(SPACE_POLL).await;
         }
     }
 
-    /// Makes sure of room for a snapshot of this length: it stays the snapshot's, however full the disk gets. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// There is none, or the disk fails.
-    pub fn make_room(&self, bytes: usize) -> Result<(), SnapshotError> {
-        Ok(self.db.make_room(&self.space, SAVE_ROOM_BYTES + SAVE_ROOM_FACTOR * bytes as u64)?)
+    /// Reserves space for a snapshot of this size. The reservation holds however full the disk gets. Blocks
+    /// on disk I/O.
+    pub fn reserve_space(&self, bytes: usize) -> Result<(), SnapshotError> {
+        Ok(self.db.reserve_space(&self.space, SAVE_RESERVE_BYTES + SAVE_RESERVE_FACTOR * bytes as u64)?)
     }
 
-    /// Replaces the snapshot; durable when it returns. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The database refuses; the old snapshot stays.
+    /// Durably replaces the snapshot. On failure, the old snapshot remains. Blocks on disk I/O.
     pub fn save(&self, bytes: &[u8]) -> Result<(), SnapshotError> {
         self.table.put_large(KEY, bytes)?;
         self.db.checkpoint()?;
         Ok(())
     }
 
-    /// Like [`SnapshotStore::save`], unless a newer snapshot was saved already: openraft may install one
-    /// while it is still building another.
-    ///
-    /// # Errors
-    ///
-    /// As [`SnapshotStore::save`].
+    /// Like [`SnapshotStore::save`], but does nothing if a newer snapshot was already saved. openraft may
+    /// install one while it is still building another.
     pub fn save_if_newer(&self, bytes: &[u8], index: u64) -> Result<(), SnapshotError> {
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         if index >= *saved {
@@ -214,62 +184,50 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// The newest snapshot's bytes.
-    ///
-    /// # Errors
-    ///
-    /// The database is damaged.
+    /// Returns the bytes of the newest snapshot.
     pub fn read(&self) -> Result<Option<Vec<u8>>, SnapshotError> {
         Ok(self.table.get_large(KEY)?.map(|bytes| bytes.to_vec()))
     }
 
-    /// The newest snapshot.
-    ///
-    /// # Errors
-    ///
-    /// It is damaged or of a newer format.
+    /// Reads and decodes the newest snapshot.
     pub fn load(&self) -> Result<Option<AppliedState>, SnapshotError> {
         self.read()?.map(|bytes| SnapshotStore::decode(&bytes)).transpose()
     }
 
-    /// The size of a state in a snapshot, in bytes, without the header and the Raft membership.
+    /// Returns the size of a state in a snapshot, excluding the header and the Raft membership.
     pub fn state_bytes(state: &ControlState) -> u64 {
         let ControlState { later, level_3, level_4, level_5, level_6, level_7, level_8, .. } = state;
-        let sections = sections::of(state).unwrap_or_default();
+        let sections = sections::encode(state).unwrap_or_default();
         encoded_bytes(&(state, later, level_3, level_4, level_5, level_6, level_7, level_8, sections))
     }
 
-    /// Writes a state as a snapshot.
-    ///
-    /// # Errors
-    ///
-    /// Never for a state that came out of the control log.
+    /// Encodes a state as a snapshot. Never fails for a state produced by the control log.
     pub fn encode(state: &AppliedState) -> Result<Vec<u8>, SnapshotError> {
         let mut body = postcard::to_stdvec(&(&state.last, &state.membership, &state.control))?;
         let level = state.control.as_ref().map_or(LEVEL_MIN, ControlState::level);
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(1)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(1)) {
             body = postcard::to_extend(&control.later, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(2)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(2)) {
             body = postcard::to_extend(&control.level_3, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(3)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(3)) {
             body = postcard::to_extend(&control.level_4, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(4)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(4)) {
             body = postcard::to_extend(&control.level_5, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(5)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(5)) {
             body = postcard::to_extend(&control.level_6, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(6)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(6)) {
             body = postcard::to_extend(&control.level_7, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(7)) {
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(7)) {
             body = postcard::to_extend(&control.level_8, body)?;
         }
-        if let Some(control) = state.control.as_ref().filter(|_| level > Level(8)) {
-            body = postcard::to_extend(&sections::of(control)?, body)?;
+        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(8)) {
+            body = postcard::to_extend(&sections::encode(control)?, body)?;
         }
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend(MAGIC);
@@ -279,11 +237,7 @@ impl SnapshotStore {
         Ok(bytes)
     }
 
-    /// Reads a snapshot back.
-    ///
-    /// # Errors
-    ///
-    /// It is damaged or of another format.
+    /// Decodes a snapshot.
     pub fn decode(bytes: &[u8]) -> Result<AppliedState, SnapshotError> {
         let (header, body) = bytes.split_at_checked(HEADER_BYTES).ok_or(SnapshotError::Damaged)?;
         if header[..4] != MAGIC {
@@ -292,45 +246,49 @@ impl SnapshotStore {
         if header[4] < VERSION {
             return Err(SnapshotError::OlderVersion { found: header[4] });
         }
-        let level = Level(1 + u32::from(header[4] - VERSION));
+        let level = FormatLevel(1 + u32::from(header[4] - VERSION));
         if level > highest() {
-            return Err(NewerBuild { what: "the control state snapshot", level: Some(level) }.into());
+            return Err(NewerBuildError { what: "the control state snapshot", level: Some(level) }.into());
         }
         if header[5..] != crc32fast::hash(body).to_le_bytes() {
             return Err(SnapshotError::Damaged);
         }
-        type Body = (Option<LogId>, StoredMembership<NodeId, EmptyNode>, Option<ControlState>);
-        let ((last, membership, mut control), later): (Body, _) = postcard::take_from_bytes(body)?;
-        if let Some(control) = control.as_mut().filter(|_| level > Level(1)) {
-            decode_later(control, level, later)?;
+        type SnapshotBody = (Option<LogId>, StoredMembership<NodeId, EmptyNode>, Option<ControlState>);
+        let ((last, membership, mut control), later): (SnapshotBody, _) = postcard::take_from_bytes(body)?;
+        if let Some(control) = control.as_mut().filter(|_| level > FormatLevel(1)) {
+            decode_extensions(control, level, later)?;
         }
         Ok(AppliedState { last, membership, control })
     }
 }
 
-/// Reads what the levels above the first have added: one behind the other, up to that of the snapshot.
-fn decode_later(control: &mut ControlState, level: Level, mut rest: &[u8]) -> Result<(), postcard::Error> {
+/// Decodes the additions of each level, from level 2 up to the snapshot's level.
+fn decode_extensions(
+    control: &mut ControlState,
+    level: FormatLevel,
+    mut rest: &[u8],
+) -> Result<(), postcard::Error> {
     (control.later, rest) = postcard::take_from_bytes(rest)?;
-    if level > Level(2) {
+    if level > FormatLevel(2) {
         (control.level_3, rest) = postcard::take_from_bytes(rest)?;
     }
-    if level > Level(3) {
+    if level > FormatLevel(3) {
         (control.level_4, rest) = postcard::take_from_bytes(rest)?;
     }
-    if level > Level(4) {
+    if level > FormatLevel(4) {
         (control.level_5, rest) = postcard::take_from_bytes(rest)?;
     }
-    if level > Level(5) {
+    if level > FormatLevel(5) {
         (control.level_6, rest) = postcard::take_from_bytes(rest)?;
     }
-    if level > Level(6) {
+    if level > FormatLevel(6) {
         (control.level_7, rest) = postcard::take_from_bytes(rest)?;
     }
-    if level > Level(7) {
+    if level > FormatLevel(7) {
         (control.level_8, rest) = postcard::take_from_bytes(rest)?;
     }
-    if level > Level(8) {
-        sections::read(control, &postcard::from_bytes(rest)?)?;
+    if level > FormatLevel(8) {
+        sections::decode_into(control, &postcard::from_bytes(rest)?)?;
     }
     Ok(())
 }
@@ -343,10 +301,10 @@ mod tests {
 
     use super::*;
     use shardloom_control::level::LEVEL;
-    use shardloom_control::{ControlCommand, Founding, Later};
+    use shardloom_control::{BootstrapConfig, ControlCommand, Later};
 
     #[test]
-    fn older_snapshot_does_not_replace_a_newer_one() {
+    fn older_snapshot_keeps_newer() {
         let temp = tempfile::tempdir().unwrap();
         let space = DiskSpace::open(temp.path(), Default::default()).unwrap();
         let store = SnapshotStore::open(&DataDir::open(temp.path()).unwrap(), &space).unwrap();
@@ -356,54 +314,59 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_comes_back_and_one_of_another_version_is_refused() {
+    fn round_trips_and_rejects_other_versions() {
         let mut state = AppliedState::default();
-        let found = ControlCommand::Found(Box::new(Founding::example()));
+        let found = ControlCommand::Found(Box::new(BootstrapConfig::example()));
         ControlState::apply(&mut state.control, 1, Term(1), found).0.unwrap();
         let mut bytes = SnapshotStore::encode(&state).unwrap();
-        let back = SnapshotStore::decode(&bytes).unwrap().control;
-        assert_eq!(format!("{back:?}"), format!("{:?}", state.control));
+        let decoded = SnapshotStore::decode(&bytes).unwrap().control;
+        assert_eq!(format!("{decoded:?}"), format!("{:?}", state.control));
 
         bytes[4] = VERSION - 1;
         assert!(matches!(SnapshotStore::decode(&bytes), Err(SnapshotError::OlderVersion { .. })));
         bytes[4] = VERSION + LEVEL.0 as u8;
-        let newer = NewerBuild { what: "the control state snapshot", level: Some(Level(LEVEL.0 + 1)) };
+        let newer =
+            NewerBuildError { what: "the control state snapshot", level: Some(FormatLevel(LEVEL.0 + 1)) };
         assert!(matches!(SnapshotStore::decode(&bytes), Err(SnapshotError::Newer(error)) if error == newer));
     }
 
     #[test]
-    fn what_a_level_has_added_is_in_snapshots_from_that_level_on() {
+    fn snapshot_includes_each_levels_additions() {
         let mut state = AppliedState::default();
         let apply = |state: &mut AppliedState, index, command| {
             ControlState::apply(&mut state.control, index, Term(1), command).0.unwrap();
         };
-        apply(&mut state, 1, ControlCommand::Found(Box::new(Founding::example())));
+        apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example())));
         let before = SnapshotStore::encode(&state).unwrap();
         assert_eq!(before[4], VERSION);
         assert_eq!(SnapshotStore::decode(&before).unwrap().control.unwrap().later, Later::default());
-        let founder = Founding::example().founder.node;
+        let founder = BootstrapConfig::example().founder.node;
         apply(
             &mut state,
             2,
-            ControlCommand::RaiseLevel(RaiseLevel { level: Level(2), proven: vec![founder] }),
+            ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(2), proven: vec![founder] }),
         );
         let after = SnapshotStore::encode(&state).unwrap();
         assert_eq!(after[4], VERSION + 1);
-        let back = SnapshotStore::decode(&after).unwrap().control.unwrap();
-        assert_eq!((back.level(), &back.later), (Level(2), &state.control.as_ref().unwrap().later));
+        let decoded = SnapshotStore::decode(&after).unwrap().control.unwrap();
+        assert_eq!(
+            (decoded.level(), &decoded.later),
+            (FormatLevel(2), &state.control.as_ref().unwrap().later)
+        );
         for level in 3..=LEVEL.0 {
-            let raise = ControlCommand::RaiseLevel(RaiseLevel { level: Level(level), proven: vec![founder] });
+            let raise =
+                ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(level), proven: vec![founder] });
             apply(&mut state, u64::from(level), raise);
             let newest = SnapshotStore::encode(&state).unwrap();
             assert_eq!(u32::from(newest[4] - VERSION), level - 1);
-            let back = SnapshotStore::decode(&newest).unwrap().control.unwrap();
+            let decoded = SnapshotStore::decode(&newest).unwrap().control.unwrap();
             let control = state.control.as_ref().unwrap();
             assert_eq!(
-                (back.level(), &back.level_3, &back.level_4),
-                (Level(level), &control.level_3, &control.level_4)
+                (decoded.level(), &decoded.level_3, &decoded.level_4),
+                (FormatLevel(level), &control.level_3, &control.level_4)
             );
             assert_eq!(
-                (&back.level_5, &back.level_6, &back.level_7, &back.level_8),
+                (&decoded.level_5, &decoded.level_6, &decoded.level_7, &decoded.level_8),
                 (&control.level_5, &control.level_6, &control.level_7, &control.level_8)
             );
         }

@@ -1,9 +1,11 @@
-//! Makes a node whose process is stopped the only voter of the control group: the way back when a majority of the voters is lost for good.
+//! Makes a stopped node the only voter of the Raft group, to recover from the permanent loss of a majority of
+//! the voters.
 //!
-//! What the node's own log says is kept to its end, committed or not; what only the lost voters had is gone. They may have numbered entries
-//! that nobody is left to know of, and numbers of proposals are epochs, which must never come twice. So the log goes on far beyond
-//! where it ends: the state becomes a snapshot that stands there, and nothing is left of the log before it. Nodes that come back later find
-//! a newer term and log, take the snapshot over, and vote again once they have followed.
+//! The node's whole log is applied, committed or not. Entries that only the lost voters had are gone. Those
+//! voters may have used indexes that no survivor knows about, and proposal indexes are epochs, which must
+//! never repeat. The log therefore resumes far beyond its end: the state becomes a snapshot at that index,
+//! and the earlier log is purged. Nodes that return later find a newer term and log, install the snapshot,
+//! and vote again once they have caught up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,7 +16,7 @@ use openraft::{
     CommittedLeaderId, EmptyNode, Membership, RaftLogReader, StorageError, StoredMembership, Vote,
 };
 use shardloom_sharding::ids::NodeId;
-use shardloom_store::{DataDir, DataDirError, Db, DiskSpace, SpaceMarks, Wal, WalOptions};
+use shardloom_store::{DataDir, DataDirError, Db, DiskSpace, SpaceWatermarks, Wal, WalOptions};
 
 use super::applied::AppliedState;
 use super::config::LogId;
@@ -22,15 +24,15 @@ use super::log_store::LogStore;
 use super::snapshots::SnapshotStore;
 use super::state_machine::StateMachine;
 use crate::ClusterError;
-use crate::formats::{FormatMark, Outdated};
-use crate::nodes::identity::{IdentityStore, Logs};
+use crate::formats::{FormatMark, OutdatedSignal};
+use crate::nodes::identity::{IdentityStore, LogStatus};
 
-/// By how much the log goes on beyond its end: more entries than any cluster has written while one of its nodes was away.
+/// How far the log index jumps. More entries than any cluster writes while one of its nodes is away.
 const INDEX_GAP: u64 = 1 << 24;
-/// By how much the term goes on: more elections than there were meanwhile.
+/// How far the term jumps. More than the number of elections in that time.
 const TERM_GAP: u64 = 1 << 16;
 
-/// A node whose process is stopped, as the control group's last one.
+/// A stopped node, opened to become the only voter.
 pub struct StoppedNode {
     _dir: DataDir,
     wal: Wal,
@@ -40,53 +42,47 @@ pub struct StoppedNode {
     state: AppliedState,
 }
 
-/// What a stopped node knows of the control group.
+/// A stopped node's view of the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ControlSurvey {
-    /// The node.
+pub struct RaftSummary {
     pub node: NodeId,
-    /// The term of the last entry of its control log.
+    /// The term of the last entry in the node's control log.
     pub last_term: u64,
-    /// Where that entry stands.
+    /// The index of that entry.
     pub last_index: u64,
-    /// Who votes, by what it knows.
     pub voters: Vec<NodeId>,
-    /// The members of the cluster, by what it knows.
     pub members: Vec<NodeId>,
 }
 
-fn storage(error: StorageError<NodeId>) -> ClusterError {
+fn storage_error(error: StorageError<NodeId>) -> ClusterError {
     ClusterError::Raft { reason: error.to_string() }
 }
 
 impl StoppedNode {
-    /// Opens a data directory, and reads the control log to its end. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// It is none of a member, its process runs, or the disk fails.
+    /// Opens a data directory and applies its whole control log. Fails if the directory does not belong to a
+    /// member or its node is running. Blocks on disk I/O.
     pub async fn open(data: &Path) -> Result<StoppedNode, ClusterError> {
         if !data.join("wal").is_dir() {
-            return Err(ClusterError::Nowhere);
+            return Err(ClusterError::NoCluster);
         }
         let dir = DataDir::open(data)?;
         FormatMark::open(data)?;
         let (wal, recovery) = Wal::open(&dir.join("wal"), WalOptions::default())?;
-        let space = DiskSpace::open(data, SpaceMarks::default()).map_err(|source| DataDirError::Io {
+        let space = DiskSpace::open(data, SpaceWatermarks::default()).map_err(|source| DataDirError::Io {
             step: "check free disk space for",
             path: data.to_path_buf(),
             source,
         })?;
         let mut identity = IdentityStore::open(&dir, &space)?;
-        if identity.start(recovery.disk, recovery.boot)? == Logs::Lost {
+        if identity.start(recovery.disk, recovery.boot)? == LogStatus::Lost {
             return Err(ClusterError::LogsLost {
                 why: "its Raft log is not the one that it last used".into(),
             });
         }
         let snapshots = SnapshotStore::new(Db::open(&dir.join("raft.db"), "raft")?, space)?;
         let mut state = snapshots.load()?.unwrap_or_default();
-        let outdated = Arc::new(Outdated::default());
-        let storage = |error| outdated.found().map_or_else(|| storage(error), ClusterError::Newer);
+        let outdated = Arc::new(OutdatedSignal::default());
+        let storage = |error| outdated.get().map_or_else(|| storage_error(error), ClusterError::Newer);
         let mut log = LogStore::new(wal.clone(), outdated.clone());
         let vote = log.read_vote().await.map_err(storage)?.map_or(0, |vote| vote.leader_id.term);
         if state.last < log.purged().map_err(storage)? {
@@ -97,15 +93,15 @@ impl StoppedNode {
             StateMachine::apply_entry(&mut state, entry, &mut Vec::new());
         }
         if state.control.is_none() {
-            return Err(ClusterError::Nowhere);
+            return Err(ClusterError::NoCluster);
         }
         Ok(StoppedNode { _dir: dir, wal, snapshots, identity, vote, state })
     }
 
-    /// What the node knows of the control group.
-    pub fn survey(&self) -> ControlSurvey {
+    /// Returns the node's view of the Raft group.
+    pub fn summary(&self) -> RaftSummary {
         let members = self.state.control.iter().flat_map(|control| control.members.keys().copied());
-        ControlSurvey {
+        RaftSummary {
             node: self.identity.node(),
             last_term: self.state.last.map_or(0, |last| last.leader_id.term),
             last_index: self.state.last.map_or(0, |last| last.index),
@@ -114,11 +110,8 @@ impl StoppedNode {
         }
     }
 
-    /// Makes the node the only voter; says where its control log goes on. Done again after a crash in the middle, it goes on from there.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails.
+    /// Makes the node the only voter, and returns the index at which its control log resumes. Safe to repeat
+    /// after a crash.
     pub async fn become_sole_voter(mut self) -> Result<u64, ClusterError> {
         let (last_term, last_index) =
             self.state.last.map_or((0, 0), |last| (last.leader_id.term, last.index));
@@ -129,15 +122,16 @@ impl StoppedNode {
         let nodes: BTreeMap<NodeId, EmptyNode> = BTreeMap::from([(node, EmptyNode::default())]);
         self.state.last = Some(at);
         self.state.membership = StoredMembership::new(Some(at), Membership::new(vec![alone], nodes));
-        // The snapshot first: without it the log would be gone. A snapshot beyond the log alone is a log with a gap, which is given up.
+        // Save the snapshot first, or the purge would lose the state. A crash after this leaves a snapshot
+        // beyond the log, and the log with the gap is then discarded.
         self.snapshots.save(&SnapshotStore::encode(&self.state)?)?;
         let mut log = LogStore::new(self.wal.clone(), Arc::default());
-        log.save_vote(&Vote::new(term, node)).await.map_err(storage)?;
-        log.save_committed(Some(at)).await.map_err(storage)?;
-        log.purge(at).await.map_err(storage)?;
+        log.save_vote(&Vote::new(term, node)).await.map_err(storage_error)?;
+        log.save_committed(Some(at)).await.map_err(storage_error)?;
+        log.purge(at).await.map_err(storage_error)?;
         self.wal.submit(Vec::new()).await?.durable().await?;
-        // Nobody is left who could tell it more, and it has been decided that what it knows is what counts.
-        self.identity.forget_taken_anew()?;
+        // No node is left to catch up from, and this node's state has been declared authoritative.
+        self.identity.clear_pending_rejoin()?;
         self.wal.close()?;
         Ok(at.index)
     }

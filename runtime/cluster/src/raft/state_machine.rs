@@ -1,7 +1,7 @@
-//! The state machine of the control group: applies entries to the control state and tells the shells what changed.
+//! The Raft state machine. Applies entries to the control state and notifies the shells of changes.
 //!
-//! The state lives in memory. What makes it last is the log, and the newest snapshot: after a restart openraft applies the log from the
-//! snapshot to the last index known to be committed.
+//! The state is held in memory, and is made durable by the log and the newest snapshot. After a restart,
+//! openraft applies the log from the snapshot up to the last index known to be committed.
 
 use std::sync::Arc;
 
@@ -13,44 +13,48 @@ use openraft::{
 use shardloom_sharding::ids::{NodeId, ShardId, Term};
 use tokio::sync::mpsc;
 
-use super::applied::{Applied, AppliedEvent, AppliedState};
+use super::applied::{AppliedEvent, AppliedState, SharedAppliedState};
 use super::config::{Entry, LogId, TypeConfig};
 use super::snapshots::{SnapshotError, SnapshotStore};
 use crate::blocking::blocking;
-use crate::formats::{FormatMark, Outdated};
-use shardloom_control::{ControlReply, ControlState, Event, Outcome};
+use crate::formats::{FormatMark, OutdatedSignal};
+use shardloom_control::{ControlOutcome, ControlReply, ControlState, Event};
 
-/// openraft's view of [`Applied`].
+/// openraft's state machine, backed by [`SharedAppliedState`].
 #[derive(Debug)]
 pub struct StateMachine {
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
     snapshots: Arc<SnapshotStore>,
     events: mpsc::Sender<AppliedEvent>,
     mark: FormatMark,
-    outdated: Arc<Outdated>,
+    outdated: Arc<OutdatedSignal>,
 }
 
 impl StateMachine {
-    /// Starts from the newest snapshot in `snapshots`, or from nothing. What is applied is told on `events`, which is bounded: a shell that
-    /// cannot keep up slows the state machine down. The highest level of formats goes to `mark`, and what is of a newer build to `outdated`.
+    /// Starts from the newest snapshot in `snapshots`, or from an empty state. Fails if the snapshot is
+    /// damaged or has a newer format.
     ///
-    /// # Errors
-    ///
-    /// The snapshot on disk is damaged or of a newer format.
+    /// Applied batches are sent on `events`, which is bounded, so a slow shell applies backpressure. The
+    /// highest format level is recorded in `mark`, and data from a newer build is reported to `outdated`.
     pub fn open(
         snapshots: Arc<SnapshotStore>,
         events: mpsc::Sender<AppliedEvent>,
         mark: FormatMark,
-        outdated: Arc<Outdated>,
+        outdated: Arc<OutdatedSignal>,
     ) -> Result<StateMachine, crate::ClusterError> {
         let state = snapshots.load()?.unwrap_or_default();
-        mark.saw(state.level())?;
-        snapshots.covers(state.last.map_or(0, |id| id.index));
-        Ok(StateMachine { applied: Arc::new(Applied::new(state)), snapshots, events, mark, outdated })
+        mark.record(state.level())?;
+        snapshots.mark_covered(state.last.map_or(0, |id| id.index));
+        Ok(StateMachine {
+            applied: Arc::new(SharedAppliedState::new(state)),
+            snapshots,
+            events,
+            mark,
+            outdated,
+        })
     }
 
-    /// The shared state.
-    pub fn applied(&self) -> Arc<Applied> {
+    pub fn applied(&self) -> Arc<SharedAppliedState> {
         self.applied.clone()
     }
 
@@ -66,15 +70,15 @@ impl StateMachine {
             // The first entry of a term.
             EntryPayload::Blank => {
                 let leader = entry.log_id.leader_id.node_id;
-                Self::note(state, index, Event::LeaderChanged { leader, term });
-                Ok(Outcome::Done)
+                Self::record_event(state, index, Event::LeaderChanged { leader, term });
+                Ok(ControlOutcome::Done)
             }
             EntryPayload::Membership(membership) => {
                 if let Some(voters) = changed_voters(state.membership.membership(), &membership) {
-                    Self::note(state, index, Event::VotersChanged { voters });
+                    Self::record_event(state, index, Event::VotersChanged { voters });
                 }
                 state.membership = StoredMembership::new(Some(entry.log_id), membership);
-                Ok(Outcome::Done)
+                Ok(ControlOutcome::Done)
             }
             EntryPayload::Normal(command) => {
                 let (outcome, shards) = ControlState::apply(&mut state.control, index, term, command);
@@ -85,29 +89,29 @@ impl StateMachine {
         ControlReply { index, outcome }
     }
 
-    fn note(state: &mut AppliedState, index: u64, event: Event) {
+    fn record_event(state: &mut AppliedState, index: u64, event: Event) {
         if let Some(control) = &mut state.control {
-            control.tell(index, event);
+            control.record_event(index, event);
         }
     }
 
-    async fn tell(&self, event: AppliedEvent) {
-        // The shell is gone only when the node is ending.
+    async fn notify_shell(&self, event: AppliedEvent) {
+        // The shell is gone only when the node is shutting down.
         let _ = self.events.send(event).await;
     }
 }
 
-/// Who votes, once a change of voters is complete: it passes through a time in which both the old and the new ones must agree.
+/// Returns the new voters once a change is complete. A change first passes through joint consensus.
 fn changed_voters(
     before: &Membership<NodeId, EmptyNode>,
     now: &Membership<NodeId, EmptyNode>,
 ) -> Option<Vec<NodeId>> {
     let complete = now.get_joint_config().len() == 1;
-    let others = before.get_joint_config() != now.get_joint_config();
-    (complete && others).then(|| now.voter_ids().collect())
+    let differs = before.get_joint_config() != now.get_joint_config();
+    (complete && differs).then(|| now.voter_ids().collect())
 }
 
-type Storage<T> = Result<T, StorageError<NodeId>>;
+type StateMachineResult<T> = Result<T, StorageError<NodeId>>;
 
 fn write_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
     StorageIOError::write_snapshot(None, openraft::AnyError::new(&error)).into()
@@ -116,12 +120,14 @@ fn write_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Storage<(Option<LogId>, StoredMembership<NodeId, EmptyNode>)> {
+    async fn applied_state(
+        &mut self,
+    ) -> StateMachineResult<(Option<LogId>, StoredMembership<NodeId, EmptyNode>)> {
         let state = self.applied.read();
         Ok((state.last, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Storage<Vec<ControlReply>>
+    async fn apply<I>(&mut self, entries: I) -> StateMachineResult<Vec<ControlReply>>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -132,12 +138,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 entries.into_iter().map(|entry| Self::apply_entry(state, entry, &mut changed)).collect();
             (replies, state.last.map_or(0, |id| id.index), state.newest_proposal(), state.level())
         });
-        // Before anybody hears of it, so before anything of that level is written here for it.
-        self.mark.saw(level).map_err(write_error)?;
+        // Record the level before publishing it, so that nothing at that level is written to this disk first.
+        self.mark.record(level).map_err(write_error)?;
         changed.sort_unstable();
         changed.dedup();
-        self.tell(AppliedEvent { index, newest_proposal, changed, replaced: false }).await;
-        self.applied.reached(index);
+        self.notify_shell(AppliedEvent { index, newest_proposal, changed, replaced: false }).await;
+        self.applied.publish_index(index);
         Ok(replies)
     }
 
@@ -145,7 +151,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder { state: Arc::new(self.applied.read().clone()), snapshots: self.snapshots.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Storage<Box<Vec<u8>>> {
+    async fn begin_receiving_snapshot(&mut self) -> StateMachineResult<Box<Vec<u8>>> {
         Ok(Box::default())
     }
 
@@ -153,25 +159,25 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         &mut self,
         meta: &SnapshotMeta<NodeId, EmptyNode>,
         snapshot: Box<Vec<u8>>,
-    ) -> Storage<()> {
+    ) -> StateMachineResult<()> {
         let (decoded, snapshot) = blocking(move || (SnapshotStore::decode(&snapshot), *snapshot)).await;
         let mut state = decoded.map_err(|error| {
             if let SnapshotError::Newer(newer) = &error {
-                self.outdated.note(newer.clone());
+                self.outdated.set(newer.clone());
             }
             write_error(error)
         })?;
-        self.mark.saw(state.level()).map_err(write_error)?;
+        self.mark.record(state.level()).map_err(write_error)?;
         state.membership = meta.last_membership.clone();
         let index = state.last.map_or(0, |id| id.index);
-        keep(&self.snapshots, snapshot, index).await?;
+        persist_snapshot(&self.snapshots, snapshot, index).await?;
         let newest_proposal = state.newest_proposal();
         self.applied.replace(state);
-        self.tell(AppliedEvent { index, newest_proposal, changed: Vec::new(), replaced: true }).await;
+        self.notify_shell(AppliedEvent { index, newest_proposal, changed: Vec::new(), replaced: true }).await;
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Storage<Option<Snapshot<TypeConfig>>> {
+    async fn get_current_snapshot(&mut self) -> StateMachineResult<Option<Snapshot<TypeConfig>>> {
         let snapshots = self.snapshots.clone();
         blocking(move || {
             let Some(bytes) = snapshots.read().map_err(write_error)? else { return Ok(None) };
@@ -182,7 +188,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes down a copy of the state while the original goes on.
+/// Snapshots a copy of the state, while the state machine continues.
 #[derive(Debug)]
 pub struct SnapshotBuilder {
     state: Arc<AppliedState>,
@@ -190,27 +196,32 @@ pub struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Storage<Snapshot<TypeConfig>> {
+    async fn build_snapshot(&mut self) -> StateMachineResult<Snapshot<TypeConfig>> {
         let state = self.state.clone();
         let bytes = blocking(move || SnapshotStore::encode(&state)).await.map_err(write_error)?;
-        let bytes = keep(&self.snapshots, bytes, self.state.last.map_or(0, |id| id.index)).await?;
+        let bytes =
+            persist_snapshot(&self.snapshots, bytes, self.state.last.map_or(0, |id| id.index)).await?;
         Ok(Snapshot { meta: meta_of(&self.state), snapshot: Box::new(bytes) })
     }
 }
 
 /// Writes a snapshot that covers the log up to `index`, and returns its bytes. A large one takes seconds, so
 /// it must not block the threads that send heartbeats.
-async fn keep(snapshots: &Arc<SnapshotStore>, bytes: Vec<u8>, index: u64) -> Storage<Vec<u8>> {
+async fn persist_snapshot(
+    snapshots: &Arc<SnapshotStore>,
+    bytes: Vec<u8>,
+    index: u64,
+) -> StateMachineResult<Vec<u8>> {
     let store = snapshots.clone();
-    let kept = match snapshots.room(bytes.len()).await {
+    let saved = match snapshots.wait_for_space(bytes.len()).await {
         Ok(()) => blocking(move || store.save_if_newer(&bytes, index).map(|()| bytes)).await,
         Err(error) => Err(error),
     };
-    match &kept {
-        Ok(_) => snapshots.covers(index),
-        Err(_) => snapshots.failed(),
+    match &saved {
+        Ok(_) => snapshots.mark_covered(index),
+        Err(_) => snapshots.mark_failed(),
     }
-    kept.map_err(write_error)
+    saved.map_err(write_error)
 }
 
 fn meta_of(state: &AppliedState) -> SnapshotMeta<NodeId, EmptyNode> {

@@ -1,8 +1,8 @@
 //! A large append that is sent in the background.
 //!
-//! openraft cancels an append after one heartbeat interval, and sends it again from the start. An append that
-//! needs longer would never be acknowledged, and would keep heartbeats from the follower. A transfer outlives
-//! those attempts. Each of them sends a heartbeat instead, until the follower has the entries.
+//! openraft cancels an append after one heartbeat interval, and resends it from the start. An append that
+//! takes longer would never be acknowledged, and would block heartbeats to the follower. A transfer outlives
+//! those attempts. Each attempt sends a heartbeat instead, until the follower has the entries.
 
 use std::future::Future;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::config::{LogId, TypeConfig};
 
-/// The progress of a [`Transfer`].
+/// The progress of a [`AppendTransfer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TransferState {
     InFlight,
@@ -25,7 +25,7 @@ pub(super) enum TransferState {
 
 /// An append in the background. Dropping it cancels the request.
 #[derive(Debug)]
-pub(super) struct Transfer {
+pub(super) struct AppendTransfer {
     vote: Vote<NodeId>,
     previous: Option<LogId>,
     pub(super) last: Option<LogId>,
@@ -33,22 +33,23 @@ pub(super) struct Transfer {
     task: JoinSet<bool>,
 }
 
-impl Transfer {
+impl AppendTransfer {
     /// Runs `send`, which returns whether the follower has stored the entries of `append`.
     pub(super) fn start(
         append: &AppendEntriesRequest<TypeConfig>,
         send: impl Future<Output = bool> + Send + 'static,
-    ) -> Transfer {
+    ) -> AppendTransfer {
         let mut task = JoinSet::new();
         task.spawn(send);
-        let (vote, previous, last) = (append.vote, append.prev_log_id, last_of(append));
-        Transfer { vote, previous, last, state: TransferState::InFlight, task }
+        let (vote, previous, last) = (append.vote, append.prev_log_id, last_log_id(append));
+        AppendTransfer { vote, previous, last, state: TransferState::InFlight, task }
     }
 
-    /// Whether `append` starts with the entries of this transfer, and the transfer can still deliver them.
+    /// Returns whether `append` starts with the entries of this transfer, and the transfer can still deliver
+    /// them.
     pub(super) fn serves(&self, append: &AppendEntriesRequest<TypeConfig>) -> bool {
         (self.vote, self.previous) == (append.vote, append.prev_log_id)
-            && self.last <= last_of(append)
+            && self.last <= last_log_id(append)
             && self.state != TransferState::Failed
     }
 
@@ -64,6 +65,6 @@ impl Transfer {
     }
 }
 
-pub(super) fn last_of(append: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+pub(super) fn last_log_id(append: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
     append.entries.last().map(|entry| entry.log_id)
 }

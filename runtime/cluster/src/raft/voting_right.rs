@@ -1,26 +1,25 @@
-//! Who has a say in elections.
+//! Controls whether this node takes part in elections.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whether this node has a say in elections: whether it votes, and stands.
+/// Whether this node may vote and stand for election.
 #[derive(Debug)]
 pub struct VotingRight {
-    held: AtomicBool,
+    granted: AtomicBool,
 }
 
 impl VotingRight {
-    /// Held from the start, or not before [`crate::voting::candidacy`] gives it.
-    pub fn new(held: bool) -> VotingRight {
-        VotingRight { held: AtomicBool::new(held) }
+    /// If `granted` is false, the node must wait for [`crate::voting::candidacy`] to grant the right.
+    pub fn new(granted: bool) -> VotingRight {
+        VotingRight { granted: AtomicBool::new(granted) }
     }
 
-    /// Whether the node may vote and stand now.
+    /// Returns whether the node may vote and stand for election.
     pub fn is_held(&self) -> bool {
-        self.held.load(Ordering::Acquire)
+        self.granted.load(Ordering::Acquire)
     }
 
-    /// From now on it may.
-    pub(crate) fn give(&self) {
-        self.held.store(true, Ordering::Release);
+    pub(crate) fn grant(&self) {
+        self.granted.store(true, Ordering::Release);
     }
 }

@@ -1,17 +1,17 @@
-//! Holds back new entries of the control log while the lead is handed over: a successor that lacks the last one
-//! cannot be elected, and where entries never stop coming, one is always on its way.
+//! Pauses new control log entries during a leadership transfer. A successor that lacks the last entry cannot
+//! be elected, and under continuous writes there is always an entry in flight.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// Whether who leads is to write nothing new for a moment. Clones are of the same pause.
+/// Signals that the leader must briefly stop writing. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct WritePause(Arc<watch::Sender<u32>>);
 
-/// A pause that is under way; it ends when this is dropped, however that comes.
+/// An active pause, which ends when the guard is dropped.
 #[derive(Debug)]
-pub(crate) struct Paused(WritePause);
+pub(crate) struct PauseGuard(WritePause);
 
 impl Default for WritePause {
     fn default() -> WritePause {
@@ -20,24 +20,23 @@ impl Default for WritePause {
 }
 
 impl WritePause {
-    /// Begins a pause.
-    pub(crate) fn begin(&self) -> Paused {
+    pub(crate) fn begin(&self) -> PauseGuard {
         self.0.send_modify(|pauses| *pauses += 1);
-        Paused(self.clone())
+        PauseGuard(self.clone())
     }
 
-    /// Waits until there is no pause: no longer than the lead may take to be handed over.
+    /// Waits until no pause is active, which takes at most as long as a leadership transfer.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
-    pub(crate) async fn over(&self) {
+    /// Cancel safe.
+    pub(crate) async fn wait_until_resumed(&self) {
         // The sender lives as long as `self`.
         let _ = self.0.subscribe().wait_for(|pauses| *pauses == 0).await;
     }
 }
 
-impl Drop for Paused {
+impl Drop for PauseGuard {
     fn drop(&mut self) {
         self.0.0.send_modify(|pauses| *pauses -= 1);
     }
@@ -48,12 +47,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_pause_lasts_until_all_that_have_begun_it_are_done() {
+    async fn pause_lasts_until_last_guard() {
         let writes = WritePause::default();
-        writes.over().await;
+        writes.wait_until_resumed().await;
         let (first, second) = (writes.begin(), writes.clone().begin());
         drop(first);
-        let mut over = std::pin::pin!(writes.over());
+        let mut over = std::pin::pin!(writes.wait_until_resumed());
         assert!(futures::poll!(&mut over).is_pending());
         drop(second);
         over.await;

@@ -1,4 +1,4 @@
-//! Where the shard logs on this disk end, for who has to decide about a repair.
+//! Reads the end positions of the shard logs on this disk, for repair decisions.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use shardloom_sharding::ids::{DiskId, Position, ShardId, Tail};
 use shardloom_store::{LogId, Wal};
 
 use crate::blocking::blocking;
-use crate::shards::log_entries::LogReader;
+use crate::shards::log_entries::ShardLogReader;
 use crate::shards::state::{StateDb, StateError};
 
-/// Where the shard logs on this disk end.
+/// The end positions of the shard logs on this disk.
 #[derive(Clone, Debug)]
 pub struct LogEnds {
     disk: DiskId,
@@ -22,39 +22,35 @@ impl LogEnds {
         LogEnds { disk, wal, db }
     }
 
-    /// The disk of the logs.
+    /// Returns the disk that holds the logs.
     pub fn disk(&self) -> DiskId {
         self.disk
     }
 
-    /// The shards whose state is damaged on this disk.
+    /// Returns the shards whose state is damaged on this disk.
     pub fn damaged(&self) -> Vec<ShardId> {
         self.db.damaged()
     }
 
-    /// The last entries of these logs, in their order; of a shard whose state is damaged here, none.
-    ///
-    /// # Errors
-    ///
-    /// A log cannot be read.
+    /// Returns the last entry of each shard's log, in order. Omits shards whose state is damaged.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
-    pub async fn of(&self, shards: Vec<ShardId>) -> Result<Vec<(ShardId, Tail)>, StateError> {
+    /// Cancel safe.
+    pub async fn read(&self, shards: Vec<ShardId>) -> Result<Vec<(ShardId, Tail)>, StateError> {
         let ends = self.clone();
         blocking(move || {
-            let sound = shards.into_iter().filter(|shard| !ends.db.is_damaged(*shard));
-            sound.map(|shard| Ok((shard, ends.end(shard)?))).collect()
+            let intact = shards.into_iter().filter(|shard| !ends.db.is_damaged(*shard));
+            intact.map(|shard| Ok((shard, ends.end(shard)?))).collect()
         })
         .await
     }
 
     fn end(&self, shard: ShardId) -> Result<Tail, StateError> {
-        // What the log has given up, the database holds.
+        // Purged entries are in the database.
         let applied = self.db.current(shard).meta.applied;
         let Some(last) = self.wal.last_index(LogId::shard(shard)).map(Position) else { return Ok(applied) };
-        let entries = LogReader::new(self.wal.clone()).read(shard, last, last, 1)?;
+        let entries = ShardLogReader::new(self.wal.clone()).read(shard, last, last, 1)?;
         Ok(entries.last().map_or(applied, |entry| entry.at.max(applied)))
     }
 }

@@ -1,4 +1,4 @@
-//! Entries of shard logs, as bytes, and reading them back.
+//! Encodes and reads shard log entries.
 //!
 //! ```text
 //! entry of a shard log, at the log's index = position:
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
-use shardloom_sharding::protocol::messages::{Body, Entry};
+use shardloom_sharding::protocol::messages::{Entry, EntryBody};
 use shardloom_store::{LogId, Wal, WalError};
 
 const MAGIC: u8 = b'E';
@@ -23,51 +23,44 @@ const KIND_BARRIER: u8 = 0;
 const KIND_BATCH: u8 = 1;
 const HEADER_BYTES: usize = 11;
 
-/// Why a shard log cannot be read.
+/// An error reading a shard log.
 #[derive(Debug, thiserror::Error)]
 pub enum ShardLogError {
-    /// The write-ahead log fails.
     #[error(transparent)]
     Wal(#[from] WalError),
-    /// What is stored is no entry of a shard log or no block of seals.
+    /// The stored bytes are not a valid log entry or seal block.
     #[error(
         "{what} of shard {shard} has an unsupported format (this build supports formats up to {VERSION})"
     )]
     Unreadable {
-        /// What was read.
+        /// The kind of record.
         what: &'static str,
-        /// Whose.
         shard: ShardId,
     },
 }
 
-/// An entry where it stands, without a copy of what it says.
+/// A log entry with its position. The payload is not copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedEntry {
-    /// The epoch under which it was written, and where it stands.
+    /// The epoch and position of the entry.
     pub at: Tail,
-    /// The batch; none for a barrier.
+    /// `None` for a barrier.
     pub batch: Option<Bytes>,
 }
 
 /// Reads shard logs.
 #[derive(Clone, Debug)]
-pub struct LogReader {
+pub struct ShardLogReader {
     wal: Wal,
 }
 
-impl LogReader {
-    /// Reads the logs in `wal`.
-    pub fn new(wal: Wal) -> LogReader {
-        LogReader { wal }
+impl ShardLogReader {
+    pub fn new(wal: Wal) -> ShardLogReader {
+        ShardLogReader { wal }
     }
 
-    /// Entries `first..=last` of a log, submitted ones included: from the first that is there, without gaps, until `bytes_max` is
-    /// reached, but at least one if there is any. May block on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The write-ahead log fails, or an entry cannot be read.
+    /// Reads entries `first..=last`, including submitted ones. Returns consecutive entries from the first one
+    /// present, up to `bytes_max`, but at least one if any exists. May block on disk I/O.
     pub fn read(
         &self,
         shard: ShardId,
@@ -87,16 +80,15 @@ impl LogReader {
 
 impl From<LoggedEntry> for Entry {
     fn from(entry: LoggedEntry) -> Entry {
-        let body = entry.batch.map_or(Body::Barrier, |batch| Body::Batch(Arc::from(&batch[..])));
+        let body = entry.batch.map_or(EntryBody::Barrier, |batch| EntryBody::Batch(Arc::from(&batch[..])));
         Entry { stamp: entry.at.stamp, body }
     }
 }
 
-/// Writes an entry.
 pub(crate) fn encode(entry: &Entry) -> Bytes {
     let (kind, batch): (u8, &[u8]) = match &entry.body {
-        Body::Barrier => (KIND_BARRIER, &[]),
-        Body::Batch(batch) => (KIND_BATCH, batch),
+        EntryBody::Barrier => (KIND_BARRIER, &[]),
+        EntryBody::Batch(batch) => (KIND_BATCH, batch),
     };
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + batch.len());
     bytes.put_slice(&[MAGIC, VERSION, kind]);
@@ -105,7 +97,7 @@ pub(crate) fn encode(entry: &Entry) -> Bytes {
     bytes.freeze()
 }
 
-/// Reads an entry's stamp and batch.
+/// Decodes an entry's stamp and batch.
 fn decode(bytes: &Bytes) -> Option<(Epoch, Option<Bytes>)> {
     let header = bytes.get(..HEADER_BYTES)?;
     let batch = match header[..3] {
@@ -121,10 +113,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_pinned_byte_by_byte_and_read_back() {
-        let barrier = Entry { stamp: Epoch(0x0102), body: Body::Barrier };
+    fn entry_encoding_is_stable() {
+        let barrier = Entry { stamp: Epoch(0x0102), body: EntryBody::Barrier };
         assert_eq!(&encode(&barrier)[..], b"E\x01\x00\x02\x01\0\0\0\0\0\0");
-        let batch = Entry { stamp: Epoch(3), body: Body::Batch(Arc::from(&b"xy"[..])) };
+        let batch = Entry { stamp: Epoch(3), body: EntryBody::Batch(Arc::from(&b"xy"[..])) };
         assert_eq!(&encode(&batch)[..], b"E\x01\x01\x03\0\0\0\0\0\0\0xy");
         assert_eq!(decode(&encode(&barrier)), Some((Epoch(0x0102), None)));
         assert_eq!(decode(&encode(&batch)), Some((Epoch(3), Some(Bytes::from_static(b"xy")))));

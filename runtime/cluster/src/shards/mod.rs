@@ -1,11 +1,12 @@
-//! This node's shards: the loop that drives the pure protocol, their logs and states on its disk, and which of them it serves.
+//! This node's shards: the loop that drives the pure protocol, their logs and state on disk, and the table of
+//! served shards.
 
 pub mod log_ends;
 pub mod log_entries;
+pub(crate) mod pause_detector;
 pub(crate) mod seals;
 pub mod serving;
 pub mod shard_logs;
 pub mod shell;
-pub(crate) mod space_watch;
-pub(crate) mod standstill;
+pub(crate) mod space_monitor;
 pub mod state;

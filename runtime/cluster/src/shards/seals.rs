@@ -8,7 +8,8 @@
 //! +-----+---------+-------------------------------+
 //! ```
 //!
-//! Integers are little-endian. Seals are kept in blocks because one proposal may seal every shard of the cluster at once.
+//! Integers are little-endian. Seals are stored in blocks because one proposal may seal every shard of the
+//! cluster at once.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,18 +25,14 @@ const MAGIC: u8 = b'B';
 const HEADER_BYTES: usize = 2;
 const BLOCK_SHARDS: usize = 64;
 
-/// The newest seal of every shard, durable or on its way to the disk.
+/// The newest seal of every shard, whether durable or still being written.
 #[derive(Debug)]
 pub(crate) struct Seals {
     rows: Box<[AtomicU64]>,
 }
 
 impl Seals {
-    /// Reads the registers.
-    ///
-    /// # Errors
-    ///
-    /// One is not in this format.
+    /// Reads the seals from their registers.
     pub(crate) fn read(wal: &Wal, shard_count: u32) -> Result<Seals, ShardLogError> {
         let rows: Box<[AtomicU64]> = (0..shard_count).map(|_| AtomicU64::new(0)).collect();
         for (block, rows) in rows.chunks(BLOCK_SHARDS).enumerate() {
@@ -53,17 +50,17 @@ impl Seals {
         Ok(Seals { rows })
     }
 
-    /// Every shard, in order.
+    /// Returns all shard IDs in order.
     pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.rows.len() as u32).map(ShardId)
     }
 
-    /// The newest seal of a shard; 0 where there is none.
-    pub(crate) fn of(&self, shard: ShardId) -> Epoch {
+    /// Returns the newest seal of a shard, or epoch 0 if it has none.
+    pub(crate) fn get(&self, shard: ShardId) -> Epoch {
         self.rows.get(shard.index()).map_or(Epoch(0), |row| Epoch(row.load(Ordering::SeqCst)))
     }
 
-    /// Seals shards, and says what is to be written of that.
+    /// Seals `shards`, and appends the records to write to `out`.
     pub(crate) fn seal(&self, epoch: Epoch, shards: &[ShardId], out: &mut Vec<Record>) {
         let mut blocks = BTreeSet::new();
         for shard in shards {

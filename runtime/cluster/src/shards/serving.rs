@@ -1,10 +1,11 @@
-//! Which shards this node serves right now: written by the protocol's shell, asked on every call.
+//! The table of shards that this node currently serves. The protocol shell writes it, and every call reads
+//! it.
 //!
-//! One row a shard and one word for the lease, all atomic, so that the request path takes no lock. A call is
-//! counted while it holds a [`CallPermit`]; a hand-over waits for the count to reach zero (a courtesy, rule
-//! 22) and the check before each reply is what keeps the promise (rule 18).
+//! It has one row per shard and one word for the lease, all atomic, so that the request path takes no lock. A
+//! call is counted while it holds a [`CallPermit`]. A handover waits for the count to reach zero, but only as
+//! a courtesy (rule 22). Safety comes from the check before each reply (rule 18).
 
-mod drills;
+mod failpoints;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,82 +15,78 @@ use shardloom_sharding::protocol::timing::Time;
 use tokio::sync::{Notify, watch};
 
 use crate::clock;
-use crate::shards::standstill::Standstill;
+use crate::shards::pause_detector::PauseDetector;
 
-/// Whether this build answers without a live lease and under epochs that are over, so that a fault test can
-/// prove that it would see that: built with `SHARDLOOM_BREAK=epoch-check` in the compiler's environment, and
-/// never otherwise.
+/// Whether this build replies without a live lease and under stale epochs, so that a fault test can prove
+/// that it detects this. True only when compiled with `SHARDLOOM_BREAK=epoch-check` in the environment.
 pub const SKIPS_EPOCH_CHECK: bool = match option_env!("SHARDLOOM_BREAK") {
     Some(broken) => matches!(broken.as_bytes(), b"epoch-check"),
     None => false,
 };
 
-/// Why a call may not start here now.
+/// The reason that a call cannot start on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotServing {
     /// This node does not serve the shard.
     NotOwner,
-    /// The shard is held: it is about to be handed over.
+    /// The shard is held for a handover.
     HandingOver,
-    /// The lease has run out.
+    /// The lease has expired.
     NoLease,
 }
 
 #[derive(Debug, Default)]
-struct Row {
-    /// The epoch under which the shard is served; 0 for not served.
+struct ServingRow {
+    /// The epoch under which the shard is served, or 0 if it is not served.
     epoch: AtomicU64,
     held: AtomicBool,
     calls: AtomicU32,
 }
 
-/// What this node serves; nothing at first.
+/// The shards that this node serves. Initially empty.
 #[derive(Debug, Default)]
 pub struct ServingTable {
-    /// One a shard; set once the control log has said how many there are.
-    rows: OnceLock<Box<[Row]>>,
+    /// One row per shard. Set once the shard count is known from the control log.
+    rows: OnceLock<Box<[ServingRow]>>,
     lease_until: AtomicU64,
-    /// Ends the lease where the clock has missed some time.
-    standstill: Standstill,
-    /// Whether the lease ran when somebody was last told.
-    told_live: AtomicBool,
+    /// Shortens the lease by time that the clock has missed.
+    pause_detector: PauseDetector,
+    /// Whether the lease was live at the last notification.
+    notified_live: AtomicBool,
     idle: Notify,
     changed: watch::Sender<u64>,
-    drills: drills::Drills,
+    failpoints: failpoints::ServingFailpoints,
 }
 
 impl ServingTable {
-    /// Makes room for so many shards. Only the first call counts.
-    pub(crate) fn size(&self, shard_count: u32) {
-        let _ = self.rows.set((0..shard_count).map(|_| Row::default()).collect());
+    /// Allocates the rows. Only the first call has an effect.
+    pub(crate) fn init(&self, shard_count: u32) {
+        let _ = self.rows.set((0..shard_count).map(|_| ServingRow::default()).collect());
     }
 
-    fn row(&self, shard: ShardId) -> Option<&Row> {
+    fn row(&self, shard: ShardId) -> Option<&ServingRow> {
         self.rows.get()?.get(shard.index())
     }
 
-    /// Asks leave to start a call. The call counts as under way until the permit is dropped.
-    ///
-    /// # Errors
-    ///
-    /// Why not; nothing was counted.
+    /// Acquires a permit for a call, which counts as in flight until the permit is dropped. A rejected call
+    /// is not counted.
     pub fn enter(self: &Arc<Self>, shard: ShardId) -> Result<CallPermit, NotServing> {
         let row = self.row(shard).ok_or(NotServing::NotOwner)?;
-        // Count first, look after: a hand-over that sees no call under way is then sure that none slips in.
+        // Increment before checking, so that no call can start after a handover has seen a count of zero.
         row.calls.fetch_add(1, Ordering::SeqCst);
         let permit =
             CallPermit { table: self.clone(), shard, epoch: Epoch(row.epoch.load(Ordering::SeqCst)) };
-        self.admits(row, permit.epoch).map(|()| permit)
+        self.check_admission(row, permit.epoch).map(|()| permit)
     }
 
-    /// The epoch under which a call could start here, for whoever only looks: nothing is counted.
-    pub fn open_under(&self, shard: ShardId) -> Option<Epoch> {
+    /// Returns the epoch under which a call could start, without counting a call.
+    pub fn accepting_epoch(&self, shard: ShardId) -> Option<Epoch> {
         let row = self.row(shard)?;
         let epoch = Epoch(row.epoch.load(Ordering::SeqCst));
-        self.admits(row, epoch).ok().map(|()| epoch)
+        self.check_admission(row, epoch).ok().map(|()| epoch)
     }
 
-    fn admits(&self, row: &Row, epoch: Epoch) -> Result<(), NotServing> {
+    fn check_admission(&self, row: &ServingRow, epoch: Epoch) -> Result<(), NotServing> {
         if epoch == Epoch(0) {
             Err(NotServing::NotOwner)
         } else if row.held.load(Ordering::SeqCst) {
@@ -101,53 +98,55 @@ impl ServingTable {
         }
     }
 
-    /// The epoch under which the shard is served here, if it is.
+    /// Returns the epoch under which this node serves the shard, if it does.
     pub fn serving(&self, shard: ShardId) -> Option<Epoch> {
         let epoch = self.row(shard)?.epoch.load(Ordering::SeqCst);
         (epoch != 0).then_some(Epoch(epoch))
     }
 
-    /// Whether the lease runs, by both of the machine's clocks.
+    /// Returns whether the lease is live according to both of the machine's clocks.
     pub fn lease_live(&self) -> bool {
-        clock::now() + self.standstill.unknown() < self.lease_until()
+        clock::now() + self.pause_detector.unaccounted() < self.lease_until()
     }
 
-    /// For how long the machine has stood still of which the lease does not know; due on every tick.
-    pub(crate) fn standstill(&self) -> &Standstill {
-        &self.standstill
+    /// Returns the detector for machine pauses that the lease does not account for yet. It must be polled on
+    /// every tick.
+    pub(crate) fn pause_detector(&self) -> &PauseDetector {
+        &self.pause_detector
     }
 
-    /// Until when it runs.
+    /// Returns the time at which the lease expires.
     pub fn lease_until(&self) -> Time {
         Time(self.lease_until.load(Ordering::SeqCst))
     }
 
-    /// Counts on with every change that may let a waiting call start, or must stop one.
+    /// Returns a counter that increments on every change that may let a waiting call start, or must stop a
+    /// call.
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
     pub(crate) fn set_lease(&self, until: Time) {
-        self.drills.lease(until, |until| self.lease_until.store(until.0, Ordering::SeqCst));
-        self.tell_lease();
+        self.failpoints.update_lease(until, |until| self.lease_until.store(until.0, Ordering::SeqCst));
+        self.notify_lease_change();
     }
 
-    /// Wakes everybody who waits if the lease has begun or run out since they were last told; due on every
-    /// tick.
-    pub(crate) fn tell_lease(&self) {
+    /// Wakes all waiters if the lease has started or expired since the last notification. Must be called on
+    /// every tick.
+    pub(crate) fn notify_lease_change(&self) {
         let live = self.lease_live();
-        if self.told_live.swap(live, Ordering::SeqCst) != live {
+        if self.notified_live.swap(live, Ordering::SeqCst) != live {
             tracing::info!(
                 "lease {}",
                 if live { "acquired" } else { "expired; this node is not serving any shards" }
             );
-            self.bump();
+            self.notify_changed();
         }
     }
 
     pub(crate) fn start(&self, shard: ShardId, epoch: Epoch) {
         if let Some(row) = self.row(shard) {
-            // It may be held already: the way from the decision to serve it to here takes a moment.
+            // Leave `held` unchanged, because the shard may have been held since the decision to serve it.
             row.epoch.store(epoch.0, Ordering::SeqCst);
         }
     }
@@ -165,7 +164,7 @@ impl ServingTable {
         }
     }
 
-    /// How many permits of a shard are out.
+    /// Returns the number of outstanding permits for a shard.
     pub fn calls(&self, shard: ShardId) -> u32 {
         self.row(shard).map_or(0, |row| row.calls.load(Ordering::SeqCst))
     }
@@ -174,20 +173,20 @@ impl ServingTable {
         self.calls(shard) == 0
     }
 
-    /// Completes when a call of some held shard has ended.
+    /// Completes when a call on a held shard has finished.
     pub(crate) async fn idle(&self) {
         self.idle.notified().await;
     }
 
-    /// Wakes everybody who waits for a change.
-    pub(crate) fn bump(&self) {
-        if !self.drills.withholds_changes() {
+    /// Wakes all tasks that are waiting for a change.
+    pub(crate) fn notify_changed(&self) {
+        if !self.failpoints.withholds_changes() {
             self.changed.send_modify(|count| *count += 1);
         }
     }
 }
 
-/// Leave for one call.
+/// Permission to run one call.
 #[derive(Debug)]
 pub struct CallPermit {
     table: Arc<ServingTable>,
@@ -196,13 +195,13 @@ pub struct CallPermit {
 }
 
 impl CallPermit {
-    /// The epoch under which the call runs.
+    /// Returns the epoch under which the call runs.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Whether its reply may leave now (rule 18).
-    pub fn may_answer(&self) -> bool {
+    /// Returns whether the call's reply may be sent now (rule 18).
+    pub fn may_reply(&self) -> bool {
         SKIPS_EPOCH_CHECK || self.table.serving(self.shard) == Some(self.epoch) && self.table.lease_live()
     }
 }
@@ -224,20 +223,20 @@ mod tests {
 
     fn table() -> Arc<ServingTable> {
         let table = Arc::new(ServingTable::default());
-        table.size(2);
+        table.init(2);
         table.set_lease(clock::now() + Duration::from_secs(60));
         table.start(ShardId(1), Epoch(7));
         table
     }
 
     #[test]
-    fn a_call_starts_only_where_its_shard_is_served() {
+    fn call_requires_served_shard() {
         let table = table();
         assert_eq!(table.enter(ShardId(0)).unwrap_err(), NotServing::NotOwner);
         assert_eq!(table.enter(ShardId(9)).unwrap_err(), NotServing::NotOwner);
         let permit = table.enter(ShardId(1)).unwrap();
         assert_eq!(permit.epoch(), Epoch(7));
-        assert!(permit.may_answer());
+        assert!(permit.may_reply());
         assert!(!table.is_idle(ShardId(1)));
         drop(permit);
         assert!(table.is_idle(ShardId(1)));
@@ -245,33 +244,33 @@ mod tests {
     }
 
     #[test]
-    fn no_reply_leaves_after_the_shard_or_the_lease_is_gone() {
+    fn reply_requires_epoch_and_lease() {
         let table = table();
         let permit = table.enter(ShardId(1)).unwrap();
         table.set_lease(clock::now());
-        assert!(!permit.may_answer());
+        assert!(!permit.may_reply());
         assert_eq!(table.enter(ShardId(1)).unwrap_err(), NotServing::NoLease);
         table.set_lease(clock::now() + Duration::from_secs(60));
-        assert!(permit.may_answer());
+        assert!(permit.may_reply());
         table.stop(ShardId(1));
-        assert!(!permit.may_answer());
+        assert!(!permit.may_reply());
         table.start(ShardId(1), Epoch(8));
-        assert!(!permit.may_answer(), "an epoch later is another epoch");
+        assert!(!permit.may_reply(), "an epoch later is another epoch");
     }
 
     #[test]
-    fn who_waits_is_told_that_the_lease_has_run_out() {
+    fn lease_expiry_wakes_waiters() {
         let table = table();
-        let told = *table.changed().borrow();
-        table.tell_lease();
-        assert_eq!(*table.changed().borrow(), told, "nothing has changed");
+        let before = *table.changed().borrow();
+        table.notify_lease_change();
+        assert_eq!(*table.changed().borrow(), before, "nothing has changed");
         table.lease_until.store(1, Ordering::SeqCst);
-        table.tell_lease();
-        assert_eq!(*table.changed().borrow(), told + 1);
+        table.notify_lease_change();
+        assert_eq!(*table.changed().borrow(), before + 1);
     }
 
     #[tokio::test]
-    async fn a_held_shard_takes_no_call_and_tells_when_the_last_has_ended() {
+    async fn held_shard_rejects_calls_and_drains() {
         let table = table();
         let permit = table.enter(ShardId(1)).unwrap();
         table.hold(ShardId(1), true);

@@ -6,57 +6,53 @@ use std::sync::Arc;
 use shardloom_protocol::batch::LoggedBatch;
 use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 use shardloom_sharding::protocol::log::LogIndex;
-use shardloom_sharding::protocol::messages::{Body, Entry};
+use shardloom_sharding::protocol::messages::{Entry, EntryBody};
 use shardloom_sharding::protocol::record::{Record as CoreRecord, StoredShard, StoredState};
 use shardloom_store::{LogId, Record, Wal};
 
-use crate::shards::log_entries::{self, LogReader, LoggedEntry, ShardLogError};
+use crate::shards::log_entries::{self, LoggedEntry, ShardLogError, ShardLogReader};
 use crate::shards::seals::Seals;
-use crate::shards::state::{Copy, StateDb, StateError, Unflushed};
+use crate::shards::state::{StateCopy, StateDb, StateError, Unflushed};
 
-/// Bytes that one read of a log returns at most.
+/// The maximum bytes returned by one log read.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Bytes in one submission to the write-ahead log, beyond one record of the core.
+/// The size of one submission to the write-ahead log. It can be exceeded by one record from the core.
 const SUBMIT_BYTES_MAX: usize = 1 << 20;
-/// What a record takes beside its payload, about, in bytes.
-const RECORD_BYTES: usize = 64;
+/// The approximate overhead of a record.
+const RECORD_OVERHEAD_BYTES: usize = 64;
 
 /// The shard logs of this node.
 #[derive(Debug)]
 pub struct ShardLogs {
     wal: Wal,
-    reader: LogReader,
+    reader: ShardLogReader,
     seals: Arc<Seals>,
-    /// The last position of each log that has been submitted; a log that is not here is empty and new.
+    /// The last submitted position of each log. A missing log is new and empty.
     last: BTreeMap<ShardId, Position>,
     state: Arc<StateDb>,
     unflushed: Arc<Unflushed>,
-    /// Copies of states that nobody uses once what was translated last is durable.
-    garbage: Vec<Copy>,
+    /// State copies that become unused once the last translated records are durable.
+    garbage: Vec<StateCopy>,
 }
 
 impl ShardLogs {
-    /// Reads the stamps of every log. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// Something stored cannot be read.
+    /// Reads the stamps of every log. Blocks on disk I/O.
     pub(crate) fn open(
         wal: Wal,
         seals: Arc<Seals>,
         state: Arc<StateDb>,
         unflushed: Arc<Unflushed>,
     ) -> Result<(ShardLogs, Vec<StoredShard>), ShardLogError> {
-        let reader = LogReader::new(wal.clone());
+        let reader = ShardLogReader::new(wal.clone());
         let (last, garbage) = (BTreeMap::new(), Vec::new());
         let mut logs = ShardLogs { wal, reader, seals, last, state, unflushed, garbage };
         let mut stored = Vec::new();
         for shard in logs.seals.shards() {
             let applied = logs.state.current(shard).meta.applied;
             let damaged = logs.state.is_damaged(shard);
-            let state = if damaged { StoredState::Damaged } else { StoredState::Sound };
+            let state = if damaged { StoredState::Damaged } else { StoredState::Intact };
             let log = logs.read_index(shard, applied, state)?;
-            let seal = logs.seals.of(shard);
+            let seal = logs.seals.get(shard);
             if seal != Epoch(0) || log.is_some() {
                 let log = log.unwrap_or_default();
                 stored.push(StoredShard { shard, seal, log, applied: applied.position, state });
@@ -65,9 +61,9 @@ impl ShardLogs {
         Ok((logs, stored))
     }
 
-    /// The stamps of a log; what it has given up begins with an entry whose stamp is known: its first, or
-    /// else the last that the state holds. Where that is damaged it is perhaps not known: then the stamp is
-    /// 0, which no entry has.
+    /// Builds the stamp index of a log. After a purge, the index starts at an entry whose stamp is known: the
+    /// log's first entry, or else the last entry applied to the state. If the state is damaged and the stamp
+    /// is unknown, it is 0, which no entry has.
     fn read_index(
         &mut self,
         shard: ShardId,
@@ -100,11 +96,7 @@ impl ShardLogs {
         Ok(Some(index))
     }
 
-    /// Entries `first..=last` of a log, submitted ones included.
-    ///
-    /// # Errors
-    ///
-    /// The write-ahead log fails, or an entry cannot be read.
+    /// Reads entries `first..=last`, including submitted ones.
     fn read(
         &self,
         shard: ShardId,
@@ -121,11 +113,7 @@ impl ShardLogs {
         Ok(entries)
     }
 
-    /// Entries from `first` on up to `last`, but no more than `bytes_max` of them, and one at least: what one message carries.
-    ///
-    /// # Errors
-    ///
-    /// The write-ahead log fails, or an entry cannot be read.
+    /// Reads entries from `first..=last` for one message: at most `bytes_max`, but at least one entry.
     pub(crate) fn read_some(
         &self,
         shard: ShardId,
@@ -136,12 +124,9 @@ impl ShardLogs {
         if first > last { Ok(Vec::new()) } else { self.reader.read(shard, first, last, bytes_max) }
     }
 
-    /// Turns the core's records into submissions to the write-ahead log, in the same order; each is bounded. To be submitted at once: the next
-    /// call builds on it.
-    ///
-    /// # Errors
-    ///
-    /// The core installs a snapshot that has not arrived.
+    /// Translates the core's records into size-limited submissions to the write-ahead log, preserving their
+    /// order. Submit them immediately, because the next call depends on them. Fails if the core installs a
+    /// snapshot that has not arrived.
     pub(crate) fn translate(&mut self, records: Vec<CoreRecord>) -> Result<Vec<Vec<Record>>, StateError> {
         let (mut submissions, mut out, mut bytes) = (Vec::new(), Vec::new(), 0);
         for record in records {
@@ -155,8 +140,8 @@ impl ShardLogs {
                     out.push(Record::Purge { log: LogId::shard(shard), upto: base.position.0 });
                 }
                 CoreRecord::Snapshot { shard, base, snapshot } => {
-                    self.unflushed.replaced(shard);
-                    let (generation, old) = self.state.install(Copy::of(snapshot))?;
+                    self.unflushed.mark_replaced(shard);
+                    let (generation, old) = self.state.install(StateCopy::from_snapshot_id(snapshot))?;
                     self.garbage.push(old);
                     self.last.insert(shard, base.position);
                     out.push(generation.record(shard));
@@ -164,16 +149,16 @@ impl ShardLogs {
                     out.push(Record::Purge { log: LogId::shard(shard), upto: base.position.0 });
                 }
                 CoreRecord::Restore { shard, base, snapshot } => {
-                    self.unflushed.replaced(shard);
-                    let (generation, old) = self.state.install(Copy::of(snapshot))?;
+                    self.unflushed.mark_replaced(shard);
+                    let (generation, old) = self.state.install(StateCopy::from_snapshot_id(snapshot))?;
                     self.garbage.push(old);
                     out.push(generation.record(shard));
                     out.push(Record::Purge { log: LogId::shard(shard), upto: base.position.0 });
                 }
                 CoreRecord::Drop { shard } => {
                     if self.last.remove(&shard).is_some() {
-                        self.unflushed.replaced(shard);
-                        let (generation, old) = self.state.give_up(shard);
+                        self.unflushed.mark_replaced(shard);
+                        let (generation, old) = self.state.reset(shard);
                         self.garbage.push(old);
                         out.push(generation.record(shard));
                         out.push(Record::Drop { log: LogId::shard(shard) });
@@ -191,8 +176,9 @@ impl ShardLogs {
         Ok(submissions)
     }
 
-    /// What was translated is submitted: the rows of states that it puts out of use may go once it is durable.
-    pub(crate) fn submitted(&mut self) {
+    /// Records that the translated records were submitted. The state rows that they make obsolete can be
+    /// deleted once they are durable.
+    pub(crate) fn mark_submitted(&mut self) {
         if !self.garbage.is_empty() {
             self.unflushed.delete(self.garbage.drain(..));
         }
@@ -207,17 +193,17 @@ impl ShardLogs {
         let mut bytes = 0;
         for entry in entries {
             position = position.next();
-            if let Body::Batch(batch) = &entry.body
+            if let EntryBody::Batch(batch) = &entry.body
                 && let freed @ 1.. = LoggedBatch::freed_bytes(batch)
             {
-                self.unflushed.frees(shard, position, freed);
+                self.unflushed.record_freed(shard, position, freed);
             }
             let payload = log_entries::encode(entry);
             bytes += payload.len();
             out.push(Record::Append { log, index: position.0, payload });
         }
         self.last.insert(shard, position);
-        self.unflushed.logged(shard, bytes as u64);
+        self.unflushed.record_logged(shard, bytes as u64);
     }
 }
 
@@ -227,5 +213,5 @@ fn record_bytes(record: &Record) -> usize {
         Record::Set { value, .. } => value.len(),
         _ => 0,
     };
-    RECORD_BYTES + payload
+    RECORD_OVERHEAD_BYTES + payload
 }

@@ -1,15 +1,17 @@
-//! The protocol's shell on this node: one task that feeds the pure cores and does what they say.
+//! The protocol shell: one task that feeds events to the pure cores and executes their commands.
 //!
-//! Everything that may block goes elsewhere: messages to the [`Outbox`], entries of the control log to tasks of their own, disk writes to the
-//! queue of the write-ahead log, the making of states to threads of their own. What the cores decide is decided there; here is only `select!`,
-//! `step`, `match`. `obey` does what the node's core says, `news` tells what a leader sees, `room` keeps out
-//! what the disk cannot take, `states` is between it and the states of shards.
+//! Anything that may block is delegated: messages to the [`Outbox`], control log entries to their own tasks,
+//! disk writes to the write-ahead log's queue, and the opening of shard states to blocking threads. All
+//! decisions are made in the cores, so this module is only `select!`, `step` and `match`.
+//!
+//! `commands` executes the node core's commands, `status_updates` broadcasts the leader's view, `disk_space`
+//! rejects writes that the disk cannot take, and `states` connects the shell to the shard states.
 
-mod news;
-mod obey;
-mod room;
-mod standstill;
+mod commands;
+mod disk_space;
+mod machine_pause;
 mod states;
+mod status_updates;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,125 +20,114 @@ use shardloom_protocol::peer::HealingReport;
 use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
 use shardloom_sharding::map_codec::encode_changes;
 use shardloom_sharding::protocol::leader::{
-    LeaderCommand, LeaderCore, LeaderEvent, Order, Ordered, PlanAsk, PlanRefusal, Preview, Ticket,
+    AcceptedPlan, LeaderCommand, LeaderCore, LeaderEvent, PlanPreview, PlanRejection, PreviewRequest,
+    RebalanceOrder, WriteId,
 };
-use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch, Space};
-use shardloom_sharding::protocol::node::{Changed, NodeCommand, NodeCore, NodeEvent, Stall};
+use shardloom_sharding::protocol::messages::{DiskState, PeerMessage, ShardEpoch};
+use shardloom_sharding::protocol::node::{ChangedShards, NodeCommand, NodeCore, NodeEvent, Stall};
 use shardloom_sharding::protocol::record::WriteSeq;
-use shardloom_store::{DiskSpace, Progress, Wal, WriteSeq as StoreSeq};
+use shardloom_store::{DiskSpace, Wal, WalProgress, WriteSeq as StoreSeq};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use crate::control_log::writer::dated;
-use crate::leading::inputs::{LeaderNews, Leading};
-use crate::leading::standing::StandingCell;
+use crate::control_log::writer::with_timestamp;
+use crate::leadership::inputs::{LeaderDriver, LeaderUpdate};
+use crate::leadership::status::StatusCell;
 use crate::nodes::outbox::Outbox;
-use crate::raft::{Applied, AppliedEvent, Raft, WritePause};
+use crate::raft::{AppliedEvent, Raft, SharedAppliedState, WritePause};
 use crate::shards::serving::ServingTable;
 use crate::shards::shard_logs::ShardLogs;
-use crate::shards::state::limits::TURN_BATCHES_MAX;
+use crate::shards::state::limits::ITERATION_BATCHES_MAX;
 use crate::shards::state::{StateLinks, Submission};
 use crate::{ClusterError, clock};
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{BoundLeases, Commit, Propose, Quarantine};
 use shardloom_control::{Author, ControlCommand, Setting};
 
-/// A message for the shell from a peer.
+/// An input to the shell.
 #[derive(Debug)]
-pub enum Incoming {
-    /// The shard protocol's.
+pub enum ShellMessage {
+    /// A shard protocol message.
     Protocol(NodeId, PeerMessage),
-    /// The leader says how everybody is.
-    News(NodeId, LeaderNews),
-    /// This node is about to stop, and is to hand over what it owns.
+    /// The leader's status update.
+    Update(NodeId, LeaderUpdate),
+    /// This node is about to stop, and must hand over its shards.
     Leave,
-    /// Somebody wants to know a plan.
-    Plan(Box<PlanAsk>, oneshot::Sender<Result<Preview, PlanRefusal>>),
-    /// Somebody wants a plan carried out.
-    Order(Order, oneshot::Sender<Result<Ordered, PlanRefusal>>),
-    /// Somebody wants to know what does not heal by itself.
+    /// Requests a plan preview.
+    Plan(Box<PreviewRequest>, oneshot::Sender<Result<PlanPreview, PlanRejection>>),
+    /// Requests the execution of a plan.
+    Execute(RebalanceOrder, oneshot::Sender<Result<AcceptedPlan, PlanRejection>>),
+    /// Requests a report of the problems that will not heal automatically.
     Healing(oneshot::Sender<HealingReport>),
 }
 
-/// What the shell works with.
+/// The shell's dependencies.
 pub struct ShellParts {
-    /// The node's core.
     pub node: NodeCore,
-    /// The leader's core; listens only, unless this node leads.
+    /// The leader's core. Passive unless this node is the leader.
     pub leader: LeaderCore,
-    /// The shard logs.
     pub logs: ShardLogs,
-    /// The states of shards.
     pub(crate) state: StateLinks,
-    /// The log below them.
     pub wal: Wal,
-    /// What the control log says.
-    pub applied: Arc<Applied>,
-    /// The control group.
+    pub applied: Arc<SharedAppliedState>,
     pub raft: Raft,
-    /// When the leader is to write nothing new.
+    /// Pauses the leader's writes.
     pub pause: WritePause,
-    /// What this node serves.
     pub serving: Arc<ServingTable>,
-    /// How this node and the others are.
-    pub standing: Arc<StandingCell>,
-    /// The room on the disk.
+    pub status: Arc<StatusCell>,
     pub space: DiskSpace,
-    /// To the peers.
     pub outbox: Outbox,
-    /// Everything that only a leader's shell needs.
-    pub leading: Leading,
+    /// State that only the leader's shell needs.
+    pub driver: LeaderDriver,
     /// Batches of applied entries.
     pub events: mpsc::Receiver<AppliedEvent>,
     /// Messages from peers.
-    pub incoming: mpsc::Receiver<Incoming>,
-    /// This node.
+    pub incoming: mpsc::Receiver<ShellMessage>,
     pub me: NodeId,
-    /// How often the cores are ticked.
+    /// The interval between ticks of the cores.
     pub tick: std::time::Duration,
 }
 
-/// Messages that one turn takes at most: they share a write where they come together.
-const TURN_MESSAGES_MAX: usize = 64;
+/// The maximum number of messages per loop iteration. Messages that arrive together share a write.
+const ITERATION_MESSAGES_MAX: usize = 64;
 
-/// How often the others are let go before a turn while they bring more each time: on a busy node nearly all that a round of calls writes has
-/// come by then, and the tick must not wait for long.
+/// The maximum number of yields to gather more input before an iteration. On a busy node, nearly all writes
+/// from a round of calls have arrived by then, and the tick must not be delayed for long.
 const GATHER_YIELDS_MAX: usize = 8;
 
-/// The shell of the protocol.
+/// The protocol shell.
 pub struct Shell {
     parts: ShellParts,
-    /// Writes that are not durable yet: the store's number, and the core's.
+    /// Writes that are not durable yet, as pairs of the store's and the core's sequence numbers.
     unsynced: VecDeque<(StoreSeq, WriteSeq)>,
-    /// Shards that the core wants to know idle.
+    /// Shards that the core is waiting on to become idle.
     draining: BTreeSet<ShardId>,
-    /// Control-log writes under way.
-    writes: JoinSet<Ticket>,
-    /// Messages of this node to itself.
-    looped: VecDeque<PeerMessage>,
-    /// What the node's core was last told of the room on the disk.
-    space: Space,
-    /// The stall that was logged last.
+    /// Control log writes in flight.
+    writes: JoinSet<WriteId>,
+    /// Messages from this node to itself.
+    loopback: VecDeque<PeerMessage>,
+    /// The disk space status last reported to the node's core.
+    space: DiskState,
+    /// The last logged stall.
     stall: Option<Stall>,
-    /// Shards that are to be served once their state is there, and where their logs end.
+    /// Shards to serve once their state is open, with the end positions of their logs.
     to_open: Vec<(ShardEpoch, Position)>,
-    /// States that are being made.
-    opening: JoinSet<states::MadeStates>,
+    /// Tasks that are opening states.
+    opening: JoinSet<states::OpenResults>,
     node_commands: Vec<NodeCommand>,
     leader_commands: Vec<LeaderCommand>,
 }
 
 impl Shell {
-    /// Makes a shell around the cores.
     pub fn new(parts: ShellParts) -> Shell {
         Shell {
             parts,
             unsynced: VecDeque::new(),
             draining: BTreeSet::new(),
             writes: JoinSet::new(),
-            looped: VecDeque::new(),
-            space: Space::default(),
+            loopback: VecDeque::new(),
+            space: DiskState::default(),
             stall: None,
             to_open: Vec::new(),
             opening: JoinSet::new(),
@@ -145,19 +136,15 @@ impl Shell {
         }
     }
 
-    /// Runs until the write-ahead log fails or the node ends.
-    ///
-    /// # Errors
-    ///
-    /// The write-ahead log or the control group has failed: the process must end.
+    /// Runs until the node stops. Fails if the write-ahead log or Raft fails, and the process must then exit.
     ///
     /// # Cancel safety
     ///
-    /// Dropped, it is as if the node had crashed.
+    /// Cancellation is equivalent to a crash.
     pub async fn run(mut self) -> Result<(), ClusterError> {
         let mut tick: Interval = tokio::time::interval(self.parts.tick);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut progress: Progress = self.parts.wal.progress();
+        let mut progress: WalProgress = self.parts.wal.progress();
         let mut metrics = self.parts.raft.server_metrics();
         let newest_proposal = {
             let applied = self.parts.applied.read();
@@ -167,7 +154,7 @@ impl Shell {
         self.on_applied(AppliedEvent { index: 0, newest_proposal, changed: Vec::new(), replaced: true })
             .await?;
         loop {
-            // Fair on purpose: however many messages come, the tick that renews leases gets its turn.
+            // Deliberately unbiased, so that a flood of messages cannot starve the tick that renews leases.
             tokio::select! {
                 _ = tick.tick() => self.on_tick().await?,
                 event = self.parts.events.recv() => match event {
@@ -186,32 +173,32 @@ impl Shell {
                     self.on_raft().await?;
                 }
                 Some(written) = self.writes.join_next(), if !self.writes.is_empty() => {
-                    // What was written is applied: the core hears of that first.
+                    // The write has been applied, and the core must see that event first.
                     while let Ok(event) = self.parts.events.try_recv() {
                         self.on_applied(event).await?;
                     }
-                    if let Ok(ticket) = written {
-                        self.leader_step(LeaderEvent::Written { ticket });
+                    if let Ok(write_id) = written {
+                        self.leader_step(LeaderEvent::Written { write_id });
                     }
-                    self.act().await?;
+                    self.run_commands().await?;
                 }
-                Some(since) = self.parts.leading.earlier.unheard_since() => {
-                    self.leader_step(LeaderEvent::OthersUnheard { since });
-                    self.act().await?;
+                Some(since) = self.parts.driver.earlier.unheard_since() => {
+                    self.leader_step(LeaderEvent::EarlierLeadersLastContact { since });
+                    self.run_commands().await?;
                 }
                 _ = self.parts.serving.idle() => {
-                    self.tell_idle();
-                    self.act().await?;
+                    self.report_idle_shards();
+                    self.run_commands().await?;
                 }
-                1.. = self.parts.incoming.recv_many(&mut messages, TURN_MESSAGES_MAX) => {
+                1.. = self.parts.incoming.recv_many(&mut messages, ITERATION_MESSAGES_MAX) => {
                     self.on_inputs(&mut messages, &mut batches).await?;
                 }
-                1.. = self.parts.state.batches.recv_many(&mut batches, TURN_BATCHES_MAX) => {
+                1.. = self.parts.state.batches.recv_many(&mut batches, ITERATION_BATCHES_MAX) => {
                     self.on_inputs(&mut messages, &mut batches).await?;
                 }
-                Some(news) = self.parts.state.news.recv() => {
-                    self.on_state_news(news);
-                    self.act().await?;
+                Some(update) = self.parts.state.events.recv() => {
+                    self.on_state_event(update);
+                    self.run_commands().await?;
                 }
                 Some(opened) = self.opening.join_next(), if !self.opening.is_empty() => {
                     self.on_opened(opened)?;
@@ -220,24 +207,27 @@ impl Shell {
         }
     }
 
-    /// One turn over what peers and calls have brought. Calls that are about to bring more are let go first, and again as long as more comes: a
-    /// turn costs a submission to the log and a message to each peer, however much it carries. With 256 clients that makes a third of the flushes
-    /// for each write; a single caller waits for one turn of the others, who have nothing to do. What peers bring, they have gathered already.
+    /// Processes one batch of input from peers and calls.
+    ///
+    /// First yields to calls that are about to submit, for as long as more input arrives, because an
+    /// iteration costs one log submission and one message per peer regardless of its size. With 256 clients
+    /// this cuts the flushes per write to a third. A single caller only waits for one yield to idle tasks.
+    /// Input from peers is already batched.
     async fn on_inputs(
         &mut self,
-        messages: &mut Vec<Incoming>,
+        messages: &mut Vec<ShellMessage>,
         batches: &mut Vec<Submission>,
     ) -> Result<(), ClusterError> {
         let yields_max = if batches.is_empty() { 0 } else { GATHER_YIELDS_MAX };
         for _ in 0..yields_max {
             tokio::task::yield_now().await;
             let before = messages.len() + batches.len();
-            while messages.len() < TURN_MESSAGES_MAX
+            while messages.len() < ITERATION_MESSAGES_MAX
                 && let Ok(message) = self.parts.incoming.try_recv()
             {
                 messages.push(message);
             }
-            while batches.len() < TURN_BATCHES_MAX
+            while batches.len() < ITERATION_BATCHES_MAX
                 && let Ok(batch) = self.parts.state.batches.try_recv()
             {
                 batches.push(batch);
@@ -252,24 +242,25 @@ impl Shell {
         if !batches.is_empty() {
             self.on_batches(std::mem::take(batches));
         }
-        self.act().await
+        self.run_commands().await
     }
 
     async fn on_applied(&mut self, event: AppliedEvent) -> Result<(), ClusterError> {
-        // Before a lease that rests on it: whoever asks for the lease first sees at least this state afterwards.
-        self.parts.serving.bump();
-        let changed = if event.replaced { Changed::All } else { Changed::Shards(event.changed) };
+        // Notify before any lease that depends on this state, so that a reader that checks the lease first
+        // then sees at least this state.
+        self.parts.serving.notify_changed();
+        let changed = if event.replaced { ChangedShards::All } else { ChangedShards::Shards(event.changed) };
         let newest_proposal = event.newest_proposal;
         self.node_step(NodeEvent::Applied { changed: changed.clone(), newest_proposal });
         self.leader_step(LeaderEvent::Applied { changed });
-        for event in self.parts.leading.control_changed(&self.parts.applied) {
+        for event in self.parts.driver.control_changed(&self.parts.applied) {
             self.leader_step(event);
         }
         if let Some(state) = &self.parts.applied.read().control {
-            self.parts.state.pace.set(state.settings.move_rate_bytes());
+            self.parts.state.pace.set_rate(state.settings.move_rate_bytes());
         }
         self.on_raft().await?;
-        self.parts.serving.bump();
+        self.parts.serving.notify_changed();
         Ok(())
     }
 
@@ -280,7 +271,7 @@ impl Shell {
         }
         if let Some(upto) = reached {
             self.node_step(NodeEvent::Durable { upto });
-            self.act().await?;
+            self.run_commands().await?;
         }
         Ok(())
     }
@@ -288,69 +279,70 @@ impl Shell {
     async fn on_raft(&mut self) -> Result<(), ClusterError> {
         let metrics = self.parts.raft.metrics().borrow().clone();
         metrics.running_state.as_ref().map_err(|fatal| ClusterError::Raft { reason: fatal.to_string() })?;
-        let changes = self.parts.leading.raft_changed(&metrics, &self.parts.applied, clock::now());
-        self.parts.standing.see_leader(changes.leader, metrics.current_term, clock::now());
+        let changes = self.parts.driver.raft_changed(&metrics, &self.parts.applied, clock::now());
+        self.parts.status.update_leader(changes.leader, metrics.current_term, clock::now());
         if let Some(leader) = changes.leader {
             self.node_step(NodeEvent::Leader(leader));
-            self.parts.serving.bump();
+            self.parts.serving.notify_changed();
         }
         for event in changes.events {
             self.leader_step(event);
         }
-        self.act().await
+        self.run_commands().await
     }
 
-    fn on_incoming(&mut self, message: Incoming) {
+    fn on_incoming(&mut self, message: ShellMessage) {
         match message {
-            Incoming::Protocol(from, message) => self.deliver(from, message),
-            Incoming::News(from, news) => {
-                if self.parts.standing.take_news(from, news, clock::now()) {
-                    self.parts.serving.bump();
+            ShellMessage::Protocol(from, message) => self.deliver(from, message),
+            ShellMessage::Update(from, event) => {
+                if self.parts.status.apply_update(from, event, clock::now()) {
+                    self.parts.serving.notify_changed();
                 }
             }
-            Incoming::Leave => self.node_step(NodeEvent::Leave),
-            // Who does not wait for the answer any more, need not have it.
-            Incoming::Plan(ask, answer) => {
-                let _ = answer.send(self.preview(&ask));
+            ShellMessage::Leave => self.node_step(NodeEvent::Leave),
+            // The requester may have stopped waiting.
+            ShellMessage::Plan(request, reply) => {
+                let _ = reply.send(self.preview(&request));
             }
-            Incoming::Order(order, answer) => {
-                let _ = answer.send(self.order(order));
+            ShellMessage::Execute(order, reply) => {
+                let _ = reply.send(self.execute_plan(order));
             }
-            Incoming::Healing(answer) => {
-                let setbacks = self.parts.leader.setbacks(clock::now());
-                let _ = answer.send(HealingReport { setbacks, laggards: self.parts.node.laggards() });
+            ShellMessage::Healing(reply) => {
+                let backoffs = self.parts.leader.stalled_moves(clock::now());
+                let _ = reply
+                    .send(HealingReport { failing_moves: backoffs, laggards: self.parts.node.laggards() });
             }
         }
     }
 
     async fn on_tick(&mut self) -> Result<(), ClusterError> {
-        self.parts.serving.standstill().follow();
+        self.parts.serving.pause_detector().rebase();
         let now = clock::now();
-        self.parts.serving.tell_lease();
-        self.tell_space();
+        self.parts.serving.notify_lease_change();
+        self.report_space();
         self.node_step(NodeEvent::Tick);
         self.log_stall(now);
-        if let Some(event) = self.parts.leading.tick(&self.parts.raft, now) {
+        if let Some(event) = self.parts.driver.tick(&self.parts.raft, now) {
             self.leader_step(event);
         }
-        let compiling = self.parts.standing.compiling(now);
-        for event in self.parts.leading.compiling(compiling, &self.parts.applied) {
+        let compiling = self.parts.status.compiling(now);
+        for event in self.parts.driver.set_compiling(compiling, &self.parts.applied) {
             self.leader_step(event);
         }
         self.leader_step(LeaderEvent::Tick);
-        self.tell_how_all_are(now);
-        self.tell_idle();
-        // A write without a record is durable with what was before it, and nobody says so.
+        self.publish_status(now);
+        self.report_idle_shards();
+        // A write without records is durable once the preceding write is, and produces no notification.
         self.on_durable(self.parts.wal.progress().durable()).await?;
-        self.act().await
+        self.run_commands().await
     }
 
-    /// Gives a message to the core that it is for.
+    /// Routes a message to the appropriate core.
     fn deliver(&mut self, from: NodeId, message: PeerMessage) {
         match message {
             PeerMessage::ToLeader(message) => self.leader_step(LeaderEvent::Message { from, message }),
             message => {
-                if let Some(message) = self.with_room(message) {
+                if let Some(message) = self.filter_for_space(message) {
                     self.node_step(NodeEvent::Message { from, message });
                 }
             }
@@ -358,7 +350,7 @@ impl Shell {
     }
 
     fn node_step(&mut self, event: NodeEvent) {
-        self.notice_standstill();
+        self.check_machine_pause();
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
             self.parts.node.step(clock::now(), &state.shards, event, &mut self.node_commands);
@@ -366,43 +358,43 @@ impl Shell {
     }
 
     fn leader_step(&mut self, event: LeaderEvent) {
-        self.notice_standstill();
+        self.check_machine_pause();
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
             self.parts.leader.step(clock::now(), &state.shards, event, &mut self.leader_commands);
         }
     }
 
-    fn preview(&mut self, ask: &PlanAsk) -> Result<Preview, PlanRefusal> {
+    fn preview(&mut self, request: &PreviewRequest) -> Result<PlanPreview, PlanRejection> {
         let applied = self.parts.applied.read();
-        let control = applied.control.as_ref().ok_or(PlanRefusal::NotLeader)?;
-        self.parts.leader.preview(clock::now(), &control.shards, ask)
+        let control = applied.control.as_ref().ok_or(PlanRejection::NotLeader)?;
+        self.parts.leader.preview(clock::now(), &control.shards, request)
     }
 
-    fn order(&mut self, order: Order) -> Result<Ordered, PlanRefusal> {
+    fn execute_plan(&mut self, order: RebalanceOrder) -> Result<AcceptedPlan, PlanRejection> {
         let ordered = {
             let applied = self.parts.applied.read();
-            let control = applied.control.as_ref().ok_or(PlanRefusal::NotLeader)?;
-            self.parts.leader.order(clock::now(), &control.shards, order)?
+            let control = applied.control.as_ref().ok_or(PlanRejection::NotLeader)?;
+            self.parts.leader.rebalance(clock::now(), &control.shards, order)?
         };
         self.leader_step(LeaderEvent::Tick);
         Ok(ordered)
     }
 
-    /// Does what the cores have said, until they have nothing more to say.
-    async fn act(&mut self) -> Result<(), ClusterError> {
+    /// Executes the cores' commands until they emit no more.
+    async fn run_commands(&mut self) -> Result<(), ClusterError> {
         let mut woken = false;
         loop {
             let leader_commands = std::mem::take(&mut self.leader_commands);
             let node_commands = std::mem::take(&mut self.node_commands);
-            let idle = leader_commands.is_empty() && node_commands.is_empty() && self.looped.is_empty();
+            let idle = leader_commands.is_empty() && node_commands.is_empty() && self.loopback.is_empty();
             for command in leader_commands {
-                self.lead(command);
+                self.execute_leader_command(command);
             }
             for command in node_commands {
-                woken |= self.obey(command).await?;
+                woken |= self.execute_node_command(command).await?;
             }
-            while let Some(message) = self.looped.pop_front() {
+            while let Some(message) = self.loopback.pop_front() {
                 let me = self.parts.me;
                 self.deliver(me, message);
             }
@@ -411,19 +403,19 @@ impl Shell {
             }
         }
         if woken {
-            self.parts.serving.bump();
+            self.parts.serving.notify_changed();
         }
         self.open_states();
         Ok(())
     }
 
-    fn lead(&mut self, command: LeaderCommand) {
+    fn execute_leader_command(&mut self, command: LeaderCommand) {
         match command {
-            LeaderCommand::Propose { ticket, changes } => {
+            LeaderCommand::Propose { write_id: ticket, changes } => {
                 tracing::info!(shards = changes.len(), "proposing shard map changes");
                 match encode_changes(&changes) {
                     Ok(changes) => {
-                        let absent = self.absent();
+                        let absent = self.absent_members();
                         self.write(
                             ticket,
                             ControlCommand::Propose(Propose { changes: changes.into(), absent }),
@@ -431,52 +423,54 @@ impl Shell {
                     }
                     Err(error) => {
                         tracing::error!(%error, "cannot encode shard map changes");
-                        self.leader_step(LeaderEvent::Written { ticket });
+                        self.leader_step(LeaderEvent::Written { write_id: ticket });
                     }
                 }
             }
-            LeaderCommand::Commit { ticket, epoch, term, shards } => {
+            LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
                 tracing::debug!(%epoch, shards = shards.len(), "committing");
                 self.write(ticket, ControlCommand::Commit(Commit { epoch, term, shards }));
             }
-            // Until every node can read it, none stands there; the core asks again.
-            LeaderCommand::BoundLeases { .. } if self.parts.applied.level() < Level(4) => {}
-            LeaderCommand::BoundLeases { ticket, term, ms } => {
+            // Skipped until every node can read the entry. The core retries.
+            LeaderCommand::SetLeaseBound { .. } if self.parts.applied.level() < FormatLevel(4) => {}
+            LeaderCommand::SetLeaseBound { write_id: ticket, term, ms } => {
                 tracing::info!(ms, "maximum lease duration changed");
                 self.write(ticket, ControlCommand::BoundLeases(BoundLeases { term, ms }));
             }
-            // Nobody is quarantined before every node can read that.
-            LeaderCommand::Quarantine { ticket, .. } if self.parts.applied.level() < Level(2) => {
-                self.leader_step(LeaderEvent::Written { ticket });
+            // No node is quarantined until every node can read the entry.
+            LeaderCommand::Quarantine { write_id: ticket, .. }
+                if self.parts.applied.level() < FormatLevel(2) =>
+            {
+                self.leader_step(LeaderEvent::Written { write_id: ticket });
             }
-            LeaderCommand::Quarantine { ticket, node, outages, window } => {
+            LeaderCommand::Quarantine { write_id: ticket, node, outages, window } => {
                 tracing::warn!(%node, outages, "quarantining node after repeated failures");
                 let reason = format!(
                     "became unreachable or restarted {outages} times within {}",
-                    Setting::FlapWindow.show(window.as_millis() as u64)
+                    Setting::FlapWindow.format_value(window.as_millis() as u64)
                 );
                 let command =
                     ControlCommand::Quarantine(Quarantine { node, reason }).by(Author::Node(self.parts.me));
-                self.write(ticket, dated(command));
+                self.write(ticket, with_timestamp(command));
             }
             LeaderCommand::Send { to, message } => self.send(to, PeerMessage::FromLeader(message)),
-            LeaderCommand::Alarm(alarm) => self.parts.leading.alarm(alarm),
+            LeaderCommand::Alarm(alarm) => self.parts.driver.handle_alarm(alarm),
         }
     }
 
-    /// Writes what every node can read by now; the core asks again for the rest.
-    fn write(&mut self, ticket: Ticket, command: ControlCommand) {
+    /// Writes a command if every node can read it. Otherwise the core retries later.
+    fn write(&mut self, ticket: WriteId, command: ControlCommand) {
         let (needs, active) = (command.level(), self.parts.applied.read().level());
         if needs > active {
             tracing::info!(
                 %needs, %active,
                 "deferring a Raft entry until all nodes support its format level"
             );
-            return self.leader_step(LeaderEvent::Written { ticket });
+            return self.leader_step(LeaderEvent::Written { write_id: ticket });
         }
         let (raft, pause) = (self.parts.raft.clone(), self.parts.pause.clone());
         self.writes.spawn(async move {
-            pause.over().await;
+            pause.wait_until_resumed().await;
             if let Err(error) = raft.client_write(command).await {
                 tracing::info!(%error, "leader cannot commit a Raft entry");
             }

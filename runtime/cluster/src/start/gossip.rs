@@ -1,12 +1,12 @@
-//! The gossip of a node that starts: with everybody that it knows from its last run or from the control log.
+//! Starts gossip, seeded with all nodes known from the previous run or from the control log.
 
 use shardloom_sharding::ids::{Boot, ClusterId, NodeId};
 
 use super::ClusterOptions;
 use crate::ClusterError;
-use crate::gossip::{Gossip, GossipSelf};
+use crate::gossip::{Gossip, GossipIdentity};
 use crate::nodes::identity::IdentityStore;
-use crate::raft::Applied;
+use crate::raft::SharedAppliedState;
 
 pub(super) async fn start_gossip(
     options: &ClusterOptions,
@@ -14,7 +14,7 @@ pub(super) async fn start_gossip(
     node: NodeId,
     boot: Boot,
     identity: &IdentityStore,
-    applied: &Applied,
+    applied: &SharedAppliedState,
 ) -> Result<Gossip, ClusterError> {
     let mut seeds: Vec<String> = identity.known_peers().into_values().map(|a| a.gossip).collect();
     if let Some(state) = &applied.read().control {
@@ -23,6 +23,6 @@ pub(super) async fn start_gossip(
     seeds.retain(|seed| *seed != options.addresses.gossip);
     seeds.sort();
     seeds.dedup();
-    let me = GossipSelf { cluster, node, boot, addresses: options.addresses.clone() };
+    let me = GossipIdentity { cluster, node, boot, addresses: options.addresses.clone() };
     Gossip::start(&me, options.listen_gossip, seeds, options.gossip).await
 }

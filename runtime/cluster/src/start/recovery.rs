@@ -1,8 +1,8 @@
 //! Replaces a lost snapshot of the control state before Raft starts.
 //!
 //! If the control log is complete, replaying it rebuilds the state. Otherwise the node fetches the applied
-//! state of another member. That state is committed, so any member will do that has reached the start of the
-//! local log. The node keeps its vote, its log and its shard replicas.
+//! state of another member. That state is committed, so it can come from any member that has reached the
+//! start of the local log. The node keeps its vote, its log and its shard replicas.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
 use openraft::{RaftLogReader, StorageError, Vote};
-use shardloom_control::level::Level;
-use shardloom_protocol::envelope::{self, Kind};
+use shardloom_control::level::FormatLevel;
+use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::Wal;
 
-use super::control_group::follow;
+use super::raft_group::adopt_vote;
 use crate::ClusterError;
 use crate::blocking::blocking;
 use crate::control_log::limits::STATE_BYTES_CEILING;
@@ -24,18 +24,15 @@ use crate::nodes::identity::IdentityStore;
 use crate::nodes::peers::Peers;
 use crate::raft::{LogId, LogStore, RaftRpc, SnapshotStore, transfer_time};
 
-/// Older builds take an unknown Raft request as a sign that they are outdated, and stop.
-const FETCH_SINCE: Level = Level(10);
-/// How long the node keeps trying before it exits: long enough for the others to restart with it.
+/// Older builds treat an unknown Raft request as a sign that they are outdated, and stop.
+const FETCH_SINCE: FormatLevel = FormatLevel(10);
+/// How long the node keeps trying before it exits. This is long enough for the others to restart with it.
 const RETRY_WINDOW: Duration = Duration::from_secs(120);
 /// The pause between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Makes sure that the stored snapshot covers all entries that were purged from the control log.
-///
-/// # Errors
-///
-/// It does not, and no other member provides one; or the disk fails.
+/// Ensures that the stored snapshot covers all entries that were purged from the control log. Fails if it
+/// does not and no other member provides one.
 pub(super) async fn ensure_snapshot(
     wal: &Wal,
     snapshots: &Arc<SnapshotStore>,
@@ -44,12 +41,12 @@ pub(super) async fn ensure_snapshot(
     peers: &Peers,
 ) -> Result<(), ClusterError> {
     let mut log = LogStore::new(wal.clone(), Arc::default());
-    let Some(purged) = log.purged().map_err(storage)? else { return Ok(()) };
+    let Some(purged) = log.purged().map_err(storage_error)? else { return Ok(()) };
     let store = snapshots.clone();
     if blocking(move || store.load()).await?.and_then(|state| state.last) >= Some(purged) {
         return Ok(());
     }
-    if !identity.knows_others() {
+    if !identity.has_peers() {
         return Err(ClusterError::SnapshotLost { why: "no other member is known" });
     }
     if mark.level() < FETCH_SINCE {
@@ -60,22 +57,22 @@ pub(super) async fn ensure_snapshot(
     let (last, bytes) = fetch(peers, purged).await?;
 
     // The snapshot may be from a term that this node has not seen. It must not follow an earlier leader.
-    follow(wal, Vote::new(last.leader_id.term, last.leader_id.node_id)).await?;
-    let local = log.try_get_log_entries(last.index..=last.index).await.map_err(storage)?.pop();
+    adopt_vote(wal, Vote::new(last.leader_id.term, last.leader_id.node_id)).await?;
+    let local = log.try_get_log_entries(last.index..=last.index).await.map_err(storage_error)?.pop();
     let local = local.map(|entry| entry.log_id);
     if let Some(uncommitted) = local.filter(|local| *local != last) {
-        log.truncate(uncommitted).await.map_err(storage)?;
+        log.truncate(uncommitted).await.map_err(storage_error)?;
     }
     let store = snapshots.clone();
-    blocking(move || store.make_room(bytes.len()).and_then(|()| store.save(&bytes))).await?;
+    blocking(move || store.reserve_space(bytes.len()).and_then(|()| store.save(&bytes))).await?;
     if local != Some(last) {
-        log.purge(last).await.map_err(storage)?;
+        log.purge(last).await.map_err(storage_error)?;
     }
     tracing::info!(index = last.index, "fetched the control state snapshot");
     Ok(())
 }
 
-fn storage(error: StorageError<NodeId>) -> ClusterError {
+fn storage_error(error: StorageError<NodeId>) -> ClusterError {
     ClusterError::Raft { reason: error.to_string() }
 }
 
@@ -96,8 +93,8 @@ async fn fetch(peers: &Peers, purged: LogId) -> Result<(LogId, Bytes), ClusterEr
 }
 
 async fn request(peers: &Peers, node: NodeId) -> Option<Bytes> {
-    let body = envelope::encode(Kind::Raft, &RaftRpc::FetchSnapshot).ok()?;
+    let body = envelope::encode(MessageKind::Raft, &RaftRpc::FetchSnapshot).ok()?;
     let reply = peers.fetch_bulk(node, body, transfer_time(STATE_BYTES_CEILING)).await;
     let reply = reply.inspect_err(|error| tracing::debug!(%node, %error, "cannot fetch a snapshot")).ok()?;
-    envelope::decode::<Result<Bytes, String>>(Kind::RaftReply, &reply).ok()?.ok()
+    envelope::decode::<Result<Bytes, String>>(MessageKind::RaftReply, &reply).ok()?.ok()
 }

@@ -1,13 +1,19 @@
-//! A node that was taken anew neither votes nor stands for election until it has applied the entry by which it was.
+//! A readmitted node neither votes nor campaigns until it has applied the entry that readmitted it.
 //!
-//! It has forgotten what it had acknowledged and for whom it had voted. The control group has let it go; but a voter that was away may know of that as
-//! little as the node itself, and together they would elect a leader without entries that are committed. Nor may it stand: its log is made again from the
-//! beginning, or from a snapshot, and passes through memberships in which it still voted, perhaps alone, and a sole voter elects itself at once. That entry
-//! (`UpdateMember` with its new disk) is written only after the control group has let the node go: whoever has it has whatever the node had acknowledged,
-//! and whatever membership the node knows from there on is one that it was given since.
+//! The node has lost the record of its acknowledgements and its vote. The Raft group has removed it, but a
+//! voter that was offline may not know that either. Together they could elect a leader that lacks committed
+//! entries.
 //!
-//! A leader from before, who does not know yet that it leads no more, is refused by the vote of the leader that took the node anew, which the node
-//! takes over before it answers anybody.
+//! The node must not campaign either. It rebuilds its log from the start or from a snapshot, and passes
+//! through memberships in which it was still a voter. It may have been the only one, and a sole voter elects
+//! itself immediately.
+//!
+//! The readmission entry (`UpdateMember` with the new disk) is written only after the Raft group has removed
+//! the node. Any log with that entry has everything that the node had acknowledged, and every later
+//! membership was assigned after the removal.
+//!
+//! A stale leader that does not know it was deposed is rejected, because the node adopts the vote of the
+//! leader that readmitted it before it answers any request.
 
 use std::sync::Arc;
 
@@ -17,41 +23,38 @@ use crate::ClusterError;
 use crate::blocking::blocking;
 use crate::nodes::identity::SharedIdentity;
 use crate::raft::voting_right::VotingRight;
-use crate::raft::{Applied, Raft};
+use crate::raft::{Raft, SharedAppliedState};
 
-/// Keeps a node that was taken anew out of elections for as long as it must.
-pub struct Candidacy {
+/// Keeps a readmitted node out of elections until it may take part.
+pub struct ElectionGate {
     me: NodeId,
     awaited: DiskId,
     disk: DiskId,
     raft: Raft,
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
     identity: SharedIdentity,
     voting_right: Arc<VotingRight>,
 }
 
-impl Candidacy {
-    /// That of node `me`, which was taken anew with the disk `awaited` and has `disk` now; `raft` was started without elections.
+impl ElectionGate {
+    /// Creates the gate for node `me`, which was readmitted with the disk `awaited` and now has `disk`.
+    /// `raft` must have been started with elections disabled.
     pub fn new(
         me: NodeId,
         (awaited, disk): (DiskId, DiskId),
         raft: Raft,
-        applied: Arc<Applied>,
+        applied: Arc<SharedAppliedState>,
         identity: SharedIdentity,
         voting_right: Arc<VotingRight>,
-    ) -> Candidacy {
-        Candidacy { me, awaited, disk, raft, applied, identity, voting_right }
+    ) -> ElectionGate {
+        ElectionGate { me, awaited, disk, raft, applied, identity, voting_right }
     }
 
-    /// Waits until the node may vote and stand, and lets it.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails.
+    /// Waits until the node may vote and campaign, and then enables both.
     ///
     /// # Cancel safety
     ///
-    /// As a crash: the next start goes on where this one was.
+    /// Dropping the future is equivalent to a crash. The next start resumes the wait.
     pub async fn run(self) -> Result<(), ClusterError> {
         let mut index = self.applied.index();
         tracing::info!(
@@ -60,26 +63,27 @@ impl Candidacy {
         );
         loop {
             index.borrow_and_update();
-            if self.is_seen() {
+            if self.is_readmission_applied() {
                 break;
             }
             if index.changed().await.is_err() {
                 return Ok(());
             }
         }
-        self.voting_right.give();
+        self.voting_right.grant();
         self.raft.runtime_config().elect(true);
         tracing::info!(node = %self.me, "voting and campaigning are enabled again");
         let identity = self.identity.clone();
-        match blocking(move || identity.lock().forget_taken_anew()).await {
-            // Then the next start waits for the same entry, and finds it.
-            Err(ClusterError::Db(error)) if error.is_no_room() => Ok(()),
+        match blocking(move || identity.lock().clear_pending_rejoin()).await {
+            // The next start will wait for the same entry, and find it.
+            Err(ClusterError::Db(error)) if error.is_no_space() => Ok(()),
             forgotten => forgotten,
         }
     }
 
-    /// A disk that came after the awaited one is written down after it, too.
-    fn is_seen(&self) -> bool {
+    /// Returns whether the readmission entry has been applied. A later disk also counts, because it is
+    /// recorded after the awaited one.
+    fn is_readmission_applied(&self) -> bool {
         let applied = self.applied.read();
         let member = applied.control.as_ref().and_then(|state| state.members.get(&self.me));
         member.is_some_and(|member| [self.awaited, self.disk].contains(&member.disk))

@@ -1,5 +1,5 @@
-//! Keeps the control group in shape while this node leads it: one, three or five members vote, everybody else follows the log as a learner.
-//! What is to be done, [`voters`](crate::voting::voters) decides.
+//! Maintains the Raft membership while this node is the leader. One, three or five members vote, and all
+//! others follow the log as learners. [`voters`](crate::voting::voters) decides which changes to make.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,81 +7,80 @@ use std::time::Duration;
 use openraft::{ChangeMembers, EmptyNode};
 
 use crate::clock;
-use crate::control_log::writer::dated;
+use crate::control_log::writer::with_timestamp;
 use crate::membership::admission;
 use crate::raft::Raft;
 use crate::voting::observer::GroupObserver;
-use crate::voting::step_down::StepDown;
-use crate::voting::voters::Step;
+use crate::voting::step_down::LeadershipTransfer;
+use crate::voting::voters::MembershipStep;
 use shardloom_control::operations::DropToken;
 use shardloom_control::{Author, ControlCommand};
 
-/// How often the leader looks whether the control group is as it should be.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How long a change of the control group may take before it is tried anew.
-const CHANGE_WAIT: Duration = Duration::from_secs(10);
-/// How long the voters stay as they are once a node has said that it will end: where all are told to end at once, all keep their votes,
-/// and any majority of them can begin again.
-const ENDS_GATHER: Duration = Duration::from_millis(300);
+/// How often the leader checks the Raft membership.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a membership change may take before it is retried.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the voters stay unchanged after a node announces its shutdown. If all nodes shut down together,
+/// they all keep their votes, so any majority of them can restart the cluster.
+const SHUTDOWN_GATHER_WINDOW: Duration = Duration::from_millis(300);
 
-/// Keeps the control group in shape while this node leads.
-pub struct GroupKeeper {
+/// Maintains the Raft membership while this node is the leader.
+pub struct VoterReconciler {
     raft: Raft,
     observer: Arc<GroupObserver>,
-    step_down: StepDown,
-    tokens: Arc<admission::TokenBook>,
+    step_down: LeadershipTransfer,
+    tokens: Arc<admission::JoinTokenTracker>,
 }
 
-impl GroupKeeper {
-    /// Keeps the control group of `raft` after what `observer` sees.
+impl VoterReconciler {
     pub fn new(
         raft: Raft,
         observer: Arc<GroupObserver>,
-        step_down: StepDown,
-        tokens: Arc<admission::TokenBook>,
-    ) -> GroupKeeper {
-        GroupKeeper { raft, observer, step_down, tokens }
+        step_down: LeadershipTransfer,
+        tokens: Arc<admission::JoinTokenTracker>,
+    ) -> VoterReconciler {
+        VoterReconciler { raft, observer, step_down, tokens }
     }
 
-    /// Runs for as long as the node does.
+    /// Runs for the lifetime of the node.
     ///
     /// # Cancel safety
     ///
-    /// A change under way goes on by itself.
+    /// A membership change in progress continues on its own.
     pub async fn run(self) {
-        let mut tick = tokio::time::interval(LOOK_EVERY);
+        let mut tick = tokio::time::interval(CHECK_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            let Some(group) = self.observer.look() else { continue };
-            let keep = async {
-                if !self.observer.has_just_heard_of_an_end(ENDS_GATHER) {
-                    self.take(group.next()).await;
+            let Some(group) = self.observer.observe() else { continue };
+            let reconcile = async {
+                if !self.observer.has_recent_shutdown(SHUTDOWN_GATHER_WINDOW) {
+                    self.execute(group.next_step()).await;
                 }
-                self.drop_old_tokens().await;
+                self.drop_expired_tokens().await;
             };
-            if tokio::time::timeout(CHANGE_WAIT, keep).await.is_err() {
+            if tokio::time::timeout(CHANGE_TIMEOUT, reconcile).await.is_err() {
                 tracing::warn!("Raft membership change timed out; retrying");
             }
         }
     }
 
-    async fn take(&self, step: Step) {
+    async fn execute(&self, step: MembershipStep) {
         let result = match step {
-            Step::Rest => return,
-            Step::AddLearner(node) => {
+            MembershipStep::Idle => return,
+            MembershipStep::AddLearner(node) => {
                 tracing::info!(%node, "adding Raft learner");
                 self.raft.add_learner(node, EmptyNode::default(), false).await.map(drop)
             }
-            Step::SetVoters(voters) => {
+            MembershipStep::SetVoters(voters) => {
                 tracing::info!(?voters, "changing the voters");
                 self.raft.change_membership(voters, true).await.map(drop)
             }
-            Step::Forget(nodes) => {
+            MembershipStep::RemoveNodes(nodes) => {
                 self.raft.change_membership(ChangeMembers::RemoveNodes(nodes), true).await.map(drop)
             }
-            Step::StepDown => {
-                if let Err(error) = self.step_down.give_way().await {
+            MembershipStep::StepDown => {
+                if let Err(error) = self.step_down.transfer().await {
                     tracing::info!(%error, "leader is no longer a voter but could not step down");
                 }
                 return;
@@ -92,10 +91,10 @@ impl GroupKeeper {
         }
     }
 
-    async fn drop_old_tokens(&self) {
+    async fn drop_expired_tokens(&self) {
         for token in self.tokens.expired(clock::now()) {
             let command = ControlCommand::DropToken(DropToken { token }).by(Author::Node(self.observer.me()));
-            if let Err(error) = self.raft.client_write(dated(command)).await {
+            if let Err(error) = self.raft.client_write(with_timestamp(command)).await {
                 tracing::debug!(%error, "cannot delete an expired token");
             }
         }

@@ -1,5 +1,5 @@
-//! Who votes, leads and answers: one, three or five members vote, a leader hands over before it goes, and reports
-//! which members it reaches.
+//! Manages Raft voters and leadership. One, three or five members vote. A leader transfers leadership before
+//! it exits, and reports which members it can reach.
 
 pub mod candidacy;
 pub mod group;

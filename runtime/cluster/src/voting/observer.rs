@@ -1,4 +1,5 @@
-//! What the leader sees of its control group: who answers and for how long, who has the log, who is about to go.
+//! The leader's view of its Raft group: which nodes respond and since when, how much of the log they have,
+//! and which are shutting down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,94 +9,107 @@ use openraft::ServerState;
 use shardloom_sharding::ids::{Boot, NodeId};
 use shardloom_sharding::protocol::timing::Time;
 
-use crate::boots::Boots;
+use crate::boots::BootTracker;
 use crate::clock;
-use crate::membership::admission::Leavers;
-use crate::raft::{Applied, HeartbeatLedger, Raft, RaftMetrics, RaftTiming};
-use crate::voting::voters::{Group, Health, Lifecycle, Peer};
-use shardloom_control::{Member, MemberStanding};
+use crate::membership::admission::PendingEvictions;
+use crate::raft::{HeartbeatLedger, Raft, RaftMetrics, RaftTiming, SharedAppliedState};
+use crate::voting::voters::{GroupView, NodeHealth, NodeLifecycle, PeerView};
+use shardloom_control::{Member, MembershipState};
 
-/// How long a node must have answered before it is given a vote: longer than it takes to see that one which has joined is gone again.
+/// How long a node must have been responding before it gets a vote. This is longer than it takes to notice
+/// that a new node has disappeared again.
 const STEADY_AFTER: Duration = Duration::from_secs(2);
-/// How long a voter must be silent before a live learner takes its place: longer than a restart.
+/// How long a voter must be unreachable before a live learner replaces it. This is longer than a restart.
 const VOTER_GRACE: Duration = Duration::from_secs(10);
-/// So many of the longest election timeouts without an answer make a node silent: one is what a busy machine may take.
-const SILENT_TIMEOUTS: u32 = 2;
+/// The number of maximum election timeouts without a response after which a node is unreachable. A busy
+/// machine may need one.
+const UNREACHABLE_TIMEOUTS: u32 = 2;
 
-/// Sees the control group, while this node leads it.
+/// Observes the Raft group while this node is the leader.
 pub struct GroupObserver {
     me: (NodeId, Boot),
     raft: Raft,
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
     ledger: Arc<HeartbeatLedger>,
-    boots: Arc<Boots>,
-    leavers: Arc<Leavers>,
-    /// How long a follower waits for its leader before it calls an election.
-    patience: Duration,
-    seen: Mutex<Seen>,
+    boots: Arc<BootTracker>,
+    leavers: Arc<PendingEvictions>,
+    /// How long a follower waits for its leader before it starts an election.
+    election_timeout: Duration,
+    liveness: Mutex<TermLiveness>,
 }
 
-/// Who answers, in one term.
+/// The liveness of each node within one term.
 #[derive(Debug, Default)]
-struct Seen {
+struct TermLiveness {
     term: u64,
-    nodes: BTreeMap<NodeId, Answers>,
+    nodes: BTreeMap<NodeId, Liveness>,
 }
 
-/// Since when a node answers, or does not.
+/// The time since which a node has been responding, or not responding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answers {
-    Since(Time),
-    NotSince(Time),
+enum Liveness {
+    UpSince(Time),
+    DownSince(Time),
 }
 
-impl Answers {
-    /// What is known after another look; `last` is when the newest message was sent that the node has answered.
-    fn next(before: Option<Answers>, last: Option<Time>, now: Time, patience: Duration) -> Answers {
-        let answers = last.is_some_and(|last| now.since(last) <= patience * SILENT_TIMEOUTS);
-        match (answers, before) {
-            (true, Some(same @ Answers::Since(_))) | (false, Some(same @ Answers::NotSince(_))) => same,
-            (true, _) => Answers::Since(now),
-            (false, _) => Answers::NotSince(now),
+impl Liveness {
+    /// Returns the liveness after another observation. `last` is the send time of the newest message that the
+    /// node has answered.
+    fn next(before: Option<Liveness>, last: Option<Time>, now: Time, election_timeout: Duration) -> Liveness {
+        let is_responding =
+            last.is_some_and(|last| now.since(last) <= election_timeout * UNREACHABLE_TIMEOUTS);
+        match (is_responding, before) {
+            (true, Some(same @ Liveness::UpSince(_))) | (false, Some(same @ Liveness::DownSince(_))) => same,
+            (true, _) => Liveness::UpSince(now),
+            (false, _) => Liveness::DownSince(now),
         }
     }
 
-    fn health(self, last: Option<Time>, now: Time, patience: Duration) -> Health {
-        let just_now = last.is_some_and(|last| now.since(last) <= patience);
+    fn health(self, last: Option<Time>, now: Time, election_timeout: Duration) -> NodeHealth {
+        let just_now = last.is_some_and(|last| now.since(last) <= election_timeout);
         match self {
-            Answers::Since(since) if just_now && now.since(since) >= STEADY_AFTER => Health::Steady,
-            Answers::Since(_) => Health::Up,
-            Answers::NotSince(since) if now.since(since) < VOTER_GRACE => Health::Away,
-            Answers::NotSince(_) => Health::Down,
+            Liveness::UpSince(since) if just_now && now.since(since) >= STEADY_AFTER => NodeHealth::Steady,
+            Liveness::UpSince(_) => NodeHealth::Up,
+            Liveness::DownSince(since) if now.since(since) < VOTER_GRACE => NodeHealth::Away,
+            Liveness::DownSince(_) => NodeHealth::Down,
         }
     }
 }
 
 impl GroupObserver {
-    /// Sees the control group of `raft` for node `me`. Acknowledged heartbeats are in `ledger`, who is about to end in `boots`, whose logs
-    /// are lost in `leavers`.
+    /// Creates an observer of `raft` for node `me`. `ledger` tracks acknowledged heartbeats, `boots` the
+    /// nodes that are shutting down, and `leavers` the nodes that have lost their logs.
     pub fn new(
         me: (NodeId, Boot),
         (raft, timing): (Raft, &RaftTiming),
-        applied: Arc<Applied>,
+        applied: Arc<SharedAppliedState>,
         ledger: Arc<HeartbeatLedger>,
-        boots: Arc<Boots>,
-        leavers: Arc<Leavers>,
+        boots: Arc<BootTracker>,
+        leavers: Arc<PendingEvictions>,
     ) -> GroupObserver {
-        let patience = Duration::from_millis(timing.election_max_ms);
-        GroupObserver { me, raft, applied, ledger, boots, leavers, patience, seen: Mutex::default() }
+        let election_timeout = Duration::from_millis(timing.election_max_ms);
+        GroupObserver {
+            me,
+            raft,
+            applied,
+            ledger,
+            boots,
+            leavers,
+            election_timeout,
+            liveness: Mutex::default(),
+        }
     }
 
-    /// This node.
     pub fn me(&self) -> NodeId {
         self.me.0
     }
 
-    /// The group as it is now; none unless this node leads it. To be called again and again: that is how it knows for how long.
-    pub fn look(&self) -> Option<Group> {
+    /// Returns the current view of the group, or `None` unless this node is the leader. Call it periodically,
+    /// because durations are measured across calls.
+    pub fn observe(&self) -> Option<GroupView> {
         let metrics = self.raft.metrics().borrow().clone();
         if metrics.state != ServerState::Leader {
-            self.seen.lock().unwrap_or_else(PoisonError::into_inner).nodes.clear();
+            self.liveness.lock().unwrap_or_else(PoisonError::into_inner).nodes.clear();
             return None;
         }
         let membership = metrics.membership_config.membership();
@@ -103,19 +117,19 @@ impl GroupObserver {
         let applied = self.applied.read();
         let members = applied.control.iter().flat_map(|state| state.members.values());
         let members: BTreeMap<NodeId, &Member> = members
-            .filter(|member| member.standing != MemberStanding::Pending)
+            .filter(|member| member.standing != MembershipState::Pending)
             .map(|m| (m.node, m))
             .collect();
         let all: BTreeSet<NodeId> = nodes.iter().chain(members.keys()).copied().collect();
         let health = self.health(&metrics, &all);
-        let peer = |node: &NodeId| Peer {
+        let peer = |node: &NodeId| PeerView {
             node: *node,
             zone: members.get(node).map(|member| member.zone.clone()).unwrap_or_default(),
             lifecycle: self.lifecycle(*node, members.get(node).map(|member| member.standing)),
-            health: health.get(node).copied().unwrap_or(Health::Away),
+            health: health.get(node).copied().unwrap_or(NodeHealth::Away),
             behind: self.behind(&metrics, *node),
         };
-        Some(Group {
+        Some(GroupView {
             leader: self.me(),
             peers: all.iter().map(peer).collect(),
             voters: membership.get_joint_config().clone(),
@@ -125,51 +139,52 @@ impl GroupObserver {
         })
     }
 
-    /// Whether a node has answered a heartbeat of this term that was sent since then.
+    /// Returns whether a node has answered a heartbeat of this term that was sent at or after `since`.
     pub(super) fn has_answered(&self, node: NodeId, term: u64, since: Time) -> bool {
         self.ledger.last_sent(node, term).is_some_and(|sent| sent >= since)
     }
 
-    /// Notes that a node's process is about to end.
-    pub fn ends(&self, node: NodeId, boot: Boot) {
-        self.boots.ends(node, boot);
+    /// Records that a node is shutting down.
+    pub fn record_shutdown(&self, node: NodeId, boot: Boot) {
+        self.boots.record_stopping(node, boot);
     }
 
-    /// Notes that this node's process is about to end; says which boot that is.
-    pub fn end(&self) -> Boot {
-        self.boots.ends(self.me.0, self.me.1);
+    /// Records that this node is shutting down, and returns its boot.
+    pub fn record_own_shutdown(&self) -> Boot {
+        self.boots.record_stopping(self.me.0, self.me.1);
         self.me.1
     }
 
-    /// Whether a node has said within this time that it will end: others may say so as well.
-    pub fn has_just_heard_of_an_end(&self, within: Duration) -> bool {
-        self.boots.last_ending().is_some_and(|at| clock::now().since(at) < within)
+    /// Returns whether a node has announced its shutdown in the last `within`, in which case others may
+    /// follow.
+    pub fn has_recent_shutdown(&self, within: Duration) -> bool {
+        self.boots.last_stop_announced().is_some_and(|at| clock::now().since(at) < within)
     }
 
-    fn lifecycle(&self, node: NodeId, standing: Option<MemberStanding>) -> Lifecycle {
-        match standing {
-            None | Some(MemberStanding::Pending) => Lifecycle::Gone,
-            Some(_) if self.leavers.contains(node) => Lifecycle::Gone,
-            Some(MemberStanding::Draining) => Lifecycle::Draining,
-            Some(MemberStanding::Active) if self.boots.is_ending(node) => Lifecycle::Ending,
-            Some(MemberStanding::Active) => Lifecycle::Active,
+    fn lifecycle(&self, node: NodeId, status: Option<MembershipState>) -> NodeLifecycle {
+        match status {
+            None | Some(MembershipState::Pending) => NodeLifecycle::Gone,
+            Some(_) if self.leavers.contains(node) => NodeLifecycle::Gone,
+            Some(MembershipState::Draining) => NodeLifecycle::Draining,
+            Some(MembershipState::Active) if self.boots.is_stopping(node) => NodeLifecycle::Stopping,
+            Some(MembershipState::Active) => NodeLifecycle::Active,
         }
     }
 
-    fn health(&self, metrics: &RaftMetrics, nodes: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Health> {
+    fn health(&self, metrics: &RaftMetrics, nodes: &BTreeSet<NodeId>) -> BTreeMap<NodeId, NodeHealth> {
         let now = clock::now();
         let term = metrics.current_term;
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        if seen.term != term {
-            *seen = Seen { term, nodes: BTreeMap::new() };
+        let mut liveness = self.liveness.lock().unwrap_or_else(PoisonError::into_inner);
+        if liveness.term != term {
+            *liveness = TermLiveness { term, nodes: BTreeMap::new() };
         }
-        seen.nodes.retain(|node, _| nodes.contains(node));
-        let mut health = BTreeMap::from([(self.me(), Health::Steady)]);
+        liveness.nodes.retain(|node, _| nodes.contains(node));
+        let mut health = BTreeMap::from([(self.me(), NodeHealth::Steady)]);
         for node in nodes.iter().filter(|node| **node != self.me()) {
             let last = self.ledger.last_sent(*node, term);
-            let answers = Answers::next(seen.nodes.get(node).copied(), last, now, self.patience);
-            seen.nodes.insert(*node, answers);
-            health.insert(*node, answers.health(last, now, self.patience));
+            let current = Liveness::next(liveness.nodes.get(node).copied(), last, now, self.election_timeout);
+            liveness.nodes.insert(*node, current);
+            health.insert(*node, current.health(last, now, self.election_timeout));
         }
         health
     }
@@ -190,24 +205,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_steady_once_it_has_answered_for_a_while_and_begins_anew_after_a_silence() {
-        let patience = Duration::from_millis(500);
+    fn health_follows_response_history() {
+        let election_timeout = Duration::from_millis(500);
         let at = |ms: u64| Time(ms * 1_000_000);
         let mut known = None;
-        let mut look = |now: u64, last: Option<u64>| {
-            let answers = Answers::next(known, last.map(at), at(now), patience);
-            known = Some(answers);
-            answers.health(last.map(at), at(now), patience)
+        let mut observe = |now: u64, last: Option<u64>| {
+            let liveness = Liveness::next(known, last.map(at), at(now), election_timeout);
+            known = Some(liveness);
+            liveness.health(last.map(at), at(now), election_timeout)
         };
-        assert_eq!(look(0, None), Health::Away);
-        assert_eq!(look(250, Some(200)), Health::Up);
-        assert_eq!(look(2_249, Some(2_200)), Health::Up);
-        assert_eq!(look(2_250, Some(2_200)), Health::Steady);
-        assert_eq!(look(2_750, Some(2_200)), Health::Up, "nobody is given a vote without an answer");
-        assert_eq!(look(3_250, Some(2_200)), Health::Away);
-        assert_eq!(look(3_500, Some(3_400)), Health::Up, "it begins anew");
-        assert_eq!(look(5_000, Some(3_400)), Health::Away);
-        assert_eq!(look(14_999, Some(3_400)), Health::Away);
-        assert_eq!(look(15_000, Some(3_400)), Health::Down);
+        assert_eq!(observe(0, None), NodeHealth::Away);
+        assert_eq!(observe(250, Some(200)), NodeHealth::Up);
+        assert_eq!(observe(2_249, Some(2_200)), NodeHealth::Up);
+        assert_eq!(observe(2_250, Some(2_200)), NodeHealth::Steady);
+        assert_eq!(observe(2_750, Some(2_200)), NodeHealth::Up, "nobody is given a vote without an answer");
+        assert_eq!(observe(3_250, Some(2_200)), NodeHealth::Away);
+        assert_eq!(observe(3_500, Some(3_400)), NodeHealth::Up, "it begins anew");
+        assert_eq!(observe(5_000, Some(3_400)), NodeHealth::Away);
+        assert_eq!(observe(14_999, Some(3_400)), NodeHealth::Away);
+        assert_eq!(observe(15_000, Some(3_400)), NodeHealth::Down);
     }
 }

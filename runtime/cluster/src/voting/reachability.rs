@@ -1,61 +1,62 @@
-//! Writes to the control log which members do not answer the leader, and which answer again: that makes the
-//! events by which people learn of it.
+//! Records in the control log when members stop or resume responding to the leader. These entries produce the
+//! events that operators see.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_control::ControlCommand;
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::SetReachable;
 use shardloom_sharding::ids::NodeId;
 use tokio::time::{MissedTickBehavior, timeout};
 
-use crate::raft::{Applied, Raft};
+use crate::raft::{Raft, SharedAppliedState};
 use crate::voting::observer::GroupObserver;
-use crate::voting::voters::{Group, Health};
+use crate::voting::voters::{GroupView, NodeHealth};
 
-/// How often the leader looks. What it tells has been so at two looks: a busy machine is late for a moment,
-/// and nobody wants to read of that.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long an entry may take to be written before the leader looks anew.
-const WRITE_WAIT: Duration = Duration::from_secs(10);
-/// From this level of formats on the control log knows of it.
-const SINCE: Level = Level(5);
+/// How often the leader checks. A change is reported only after two consecutive checks agree, because brief
+/// delays on a busy machine are not worth an event.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long writing an entry may take before the leader checks again.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The format level from which the control log records reachability.
+const REACHABILITY_SINCE: FormatLevel = FormatLevel(5);
 
-/// Reports which members can be reached, while this node leads.
+/// Reports which members are reachable, while this node is the leader.
 pub(crate) struct ReachabilityReporter {
     raft: Raft,
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
     observer: Arc<GroupObserver>,
 }
 
 impl ReachabilityReporter {
-    /// Reports to the control log of `raft` what `observer` sees and `applied` does not say yet.
+    /// Creates a reporter that writes to `raft` the changes that `observer` sees and `applied` does not
+    /// reflect yet.
     pub(crate) fn new(
         raft: Raft,
-        applied: Arc<Applied>,
+        applied: Arc<SharedAppliedState>,
         observer: Arc<GroupObserver>,
     ) -> ReachabilityReporter {
         ReachabilityReporter { raft, applied, observer }
     }
 
-    /// Runs for as long as the node does.
+    /// Runs for the lifetime of the node.
     ///
     /// # Cancel safety
     ///
-    /// What was being written may be in the log; it is not told twice.
+    /// An entry that was being written may be in the log. It is not reported twice.
     pub(crate) async fn run(self) {
-        let mut tick = tokio::time::interval(LOOK_EVERY);
+        let mut tick = tokio::time::interval(CHECK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut before = BTreeSet::new();
         loop {
             tick.tick().await;
-            let changed = self.observer.look().map(|group| self.changed(&group)).unwrap_or_default();
+            let changed = self.observer.observe().map(|group| self.changed(&group)).unwrap_or_default();
             for (node, reachable) in changed.intersection(&before).copied() {
                 let command = ControlCommand::SetReachable(SetReachable { node, reachable });
-                // Without a majority it is never written; then a later look tells it.
-                match timeout(WRITE_WAIT, self.raft.client_write(command)).await {
+                // Without a majority the write never completes. A later check then reports the change.
+                match timeout(WRITE_TIMEOUT, self.raft.client_write(command)).await {
                     Ok(Ok(_)) => {}
                     Ok(Err(error)) => {
                         tracing::debug!(%node, reachable, %error, "cannot record reachability change")
@@ -67,17 +68,19 @@ impl ReachabilityReporter {
         }
     }
 
-    /// Who is otherwise than the control log says, and whether it answers.
-    fn changed(&self, group: &Group) -> BTreeSet<(NodeId, bool)> {
+    /// Returns the nodes whose reachability differs from the control state, each with whether it is reachable
+    /// now.
+    fn changed(&self, group: &GroupView) -> BTreeSet<(NodeId, bool)> {
         let applied = self.applied.read();
-        let Some(state) = applied.control.as_ref().filter(|state| state.level() >= SINCE) else {
+        let Some(state) = applied.control.as_ref().filter(|state| state.level() >= REACHABILITY_SINCE) else {
             return BTreeSet::new();
         };
         let known = group.peers.iter().filter(|peer| {
-            // One that has only just joined is not in the group yet.
+            // A node that has only just joined is not in the group yet.
             group.nodes.contains(&peer.node) && state.members.contains_key(&peer.node)
         });
-        let told = known.map(|peer| (peer.node, matches!(peer.health, Health::Steady | Health::Up)));
-        told.filter(|(node, answers)| *answers == state.level_5.unreachable.contains(node)).collect()
+        let observed =
+            known.map(|peer| (peer.node, matches!(peer.health, NodeHealth::Steady | NodeHealth::Up)));
+        observed.filter(|(node, reachable)| *reachable == state.level_5.unreachable.contains(node)).collect()
     }
 }

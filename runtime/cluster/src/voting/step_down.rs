@@ -1,8 +1,9 @@
-//! Handing the lead over, and the vote where a process ends. openraft 0.9 has no transfer, so the leader falls silent and the chosen successor
-//! calls the election.
+//! Transfers leadership, and gives up the vote of a node that shuts down. openraft 0.9 has no leadership
+//! transfer, so the leader stops sending heartbeats and the chosen successor starts an election.
 //!
-//! Followers grant no vote for an election timeout after the last heartbeat; a leader that goes on sending could not be voted out. Leases outlast
-//! this, so that shards go on being served meanwhile. Where the leader has the only vote, it gives that away: a sole voter elects itself at once.
+//! Followers grant no vote for one election timeout after the last heartbeat, so a leader that kept sending
+//! could not be replaced. Leases last longer than that, so shards are still served in the meantime. A leader
+//! that is the only voter gives its vote to the successor, because a sole voter elects itself immediately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,163 +12,161 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::ServerState;
 use serde::{Deserialize, Serialize};
-use shardloom_protocol::envelope::{self, EnvelopeError, Kind};
+use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::clock;
 use crate::nodes::peers::Peers;
-use crate::raft::lead_asks::Ask;
+use crate::raft::leadership_requests::LeadershipRequest;
 use crate::raft::voting_right::VotingRight;
-use crate::raft::{Applied, Raft, RaftMetrics, RaftTiming, WritePause};
+use crate::raft::{Raft, RaftMetrics, RaftTiming, SharedAppliedState, WritePause};
 use crate::voting::observer::GroupObserver;
 use crate::voting::voters::Successor;
-use shardloom_control::level::Level;
+use shardloom_control::level::FormatLevel;
 
-/// How long the whole may take before the old leader goes on.
+/// How long a transfer may take before the old leader resumes.
 const STEP_DOWN_WAIT: Duration = Duration::from_secs(5);
-/// How long a leader waits for somebody who could lead: one that has just joined or started is given no vote at once.
+/// How long a leader waits for an eligible successor. A node that has just joined or started does not get a
+/// vote immediately.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(3);
-/// How long a node that ends waits for the leader's leave, an election included.
+/// How long a node that is shutting down waits for the leader's permission, including any election.
 const LEAVE_WAIT: Duration = Duration::from_secs(3);
-/// So many of the longest election timeouts lie between two elections that a successor calls: the others need one to
-/// begin their own, and one more where two of them begin at once.
-const OTHERS_ELECTIONS: u32 = 2;
-/// How long a learner may take to answer before it is given the only vote.
-const ANSWER_WAIT: Duration = Duration::from_secs(1);
-/// Between two looks at who leads.
+/// The number of maximum election timeouts between two elections that a successor starts. The other nodes
+/// need one to start their own election, and another if two of them start at once.
+const ELECTION_RETRY_TIMEOUTS: u32 = 2;
+/// How long a learner may take to respond before it is given the only vote.
+const RESPONSE_WAIT: Duration = Duration::from_secs(1);
+/// The interval for polling the current leader.
 const POLL: Duration = Duration::from_millis(10);
-/// Between two looks at who votes: a change of that takes some flushes.
+/// The interval for polling the voters. A membership change takes several flushes.
 const VOTERS_POLL: Duration = Duration::from_millis(50);
 
-/// Why the lead was not handed over.
+/// The reason why a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StepDownError {
-    /// Nobody leads, or not this node any more.
+    /// There is no leader, or this node is no longer the leader.
     #[error("the cluster has no leader")]
     NoLeader,
     /// There is no other voter that could lead.
     #[error("no other live member can become the leader: start a stopped node or add a new one")]
     NoSuccessor,
-    /// The successor was not elected in time; the old leader goes on.
+    /// The successor was not elected in time, so the old leader continues.
     #[error("node {0} was not elected in time; the current leader remains the leader if possible")]
     NotElected(NodeId),
 }
 
-/// Hands the lead over.
+/// Transfers leadership.
 #[derive(Clone)]
-pub struct StepDown {
+pub struct LeadershipTransfer {
     raft: Raft,
     pause: WritePause,
     peers: Arc<Peers>,
     observer: Arc<GroupObserver>,
-    applied: Arc<Applied>,
+    applied: Arc<SharedAppliedState>,
     timing: RaftTiming,
     voting_right: Arc<VotingRight>,
-    /// Whether the leader says that this node's log is an older copy.
-    old_log: watch::Sender<bool>,
+    /// Whether the leader has reported that this node's log is an older copy.
+    stale_log: watch::Sender<bool>,
 }
 
-/// A leader that sends no heartbeats and calls no election. It does so again when this is dropped, however that comes.
-struct Silence<'a>(&'a Raft);
+/// A guard that stops the leader from sending heartbeats and starting elections. Both resume when it is
+/// dropped, for whatever reason.
+struct SilenceGuard<'a>(&'a Raft);
 
-impl<'a> Silence<'a> {
-    fn begin(raft: &'a Raft) -> Silence<'a> {
+impl<'a> SilenceGuard<'a> {
+    fn new(raft: &'a Raft) -> SilenceGuard<'a> {
         raft.runtime_config().elect(false);
         raft.runtime_config().heartbeat(false);
-        Silence(raft)
+        SilenceGuard(raft)
     }
 }
 
-impl Drop for Silence<'_> {
+impl Drop for SilenceGuard<'_> {
     fn drop(&mut self) {
         self.0.runtime_config().heartbeat(true);
         self.0.runtime_config().elect(true);
     }
 }
 
-impl StepDown {
-    /// For the control group of `raft`, as `observer` sees it.
+impl LeadershipTransfer {
     pub fn new(
         (raft, pause): (Raft, WritePause),
         peers: Arc<Peers>,
         observer: Arc<GroupObserver>,
-        applied: Arc<Applied>,
+        applied: Arc<SharedAppliedState>,
         timing: RaftTiming,
         voting_right: Arc<VotingRight>,
-    ) -> StepDown {
-        let old_log = watch::Sender::new(false);
-        StepDown { raft, pause, peers, observer, applied, timing, voting_right, old_log }
+    ) -> LeadershipTransfer {
+        let stale_log = watch::Sender::new(false);
+        LeadershipTransfer { raft, pause, peers, observer, applied, timing, voting_right, stale_log }
     }
 
-    /// Waits until the leader says that this node's log is an older copy: the node must end then.
-    ///
-    /// # Cancel safety
-    ///
-    /// Nothing is lost.
-    pub async fn old_log(&self) {
+    /// Waits until the leader reports that this node's log is an older copy, after which the node must exit.
+    /// Cancel safe.
+    pub async fn wait_for_stale_log(&self) {
         // The sender lives as long as `self`.
-        let _ = self.old_log.subscribe().wait_for(|told| *told).await;
+        let _ = self.stale_log.subscribe().wait_for(|reported| *reported).await;
     }
 
-    /// Makes whoever leads give way; says who leads then.
-    ///
-    /// # Errors
-    ///
-    /// Nobody leads, or nobody else can.
+    /// Makes the current leader step down, and returns the new leader.
     ///
     /// # Cancel safety
     ///
-    /// Dropped before the end, the leader goes on leading, or another does.
+    /// If the future is dropped, either the old leader continues or another node takes over.
     pub async fn step_down(&self) -> Result<NodeId, StepDownError> {
         let leader = self.metrics().current_leader.ok_or(StepDownError::NoLeader)?;
         if leader == self.me() {
-            return self.give_way().await;
+            return self.transfer().await;
         }
-        let asked = self.ask(leader, &Ask::StepDown, STEP_DOWN_WAIT * 2).await;
-        asked.unwrap_or(Err(StepDownError::NoLeader))
+        let response = self.send_request(leader, &LeadershipRequest::StepDown, STEP_DOWN_WAIT * 2).await;
+        response.unwrap_or(Err(StepDownError::NoLeader))
     }
 
-    /// Answers a peer.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are no such request.
-    pub async fn answer(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
-        let result = match envelope::decode(Kind::StepDown, body)? {
-            Ask::StepDown if self.metrics().state == ServerState::Leader => self.give_way().await,
-            Ask::StepDown => Err(StepDownError::NoLeader),
-            // openraft stands when it is told to, whatever its own settings say.
-            Ask::Succeed if !self.voting_right.is_held() => Err(StepDownError::NotElected(self.me())),
-            Ask::Succeed => self.succeed().await,
-            Ask::End(boot) => {
-                self.observer.ends(from, boot);
-                let may_end = self.observer.look().is_some_and(|group| group.may_end(from));
-                return envelope::encode(Kind::StepDownReply, &may_end);
+    /// Handles a peer's request.
+    pub async fn handle_request(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+        let result = match envelope::decode(MessageKind::StepDown, body)? {
+            LeadershipRequest::StepDown if self.metrics().state == ServerState::Leader => {
+                self.transfer().await
             }
-            Ask::OldLog => {
+            LeadershipRequest::StepDown => Err(StepDownError::NoLeader),
+            // openraft campaigns when triggered, even if elections are disabled.
+            LeadershipRequest::Succeed if !self.voting_right.is_held() => {
+                Err(StepDownError::NotElected(self.me()))
+            }
+            LeadershipRequest::Succeed => self.campaign().await,
+            LeadershipRequest::End(boot) => {
+                self.observer.record_shutdown(from, boot);
+                let may_end = self.observer.observe().is_some_and(|group| group.may_stop(from));
+                return envelope::encode(MessageKind::StepDownReply, &may_end);
+            }
+            LeadershipRequest::OldLog => {
                 let leads = self.metrics().current_leader == Some(from);
-                self.old_log.send_if_modified(|told| leads && !std::mem::replace(told, true));
-                return envelope::encode(Kind::StepDownReply, &leads);
+                self.stale_log.send_if_modified(|reported| leads && !std::mem::replace(reported, true));
+                return envelope::encode(MessageKind::StepDownReply, &leads);
             }
         };
-        envelope::encode(Kind::StepDownReply, &result)
+        envelope::encode(MessageKind::StepDownReply, &result)
     }
 
-    /// Waits until the cluster can do without this node's vote, where another node leads; no longer than until `deadline`.
+    /// If another node is the leader, waits until the cluster no longer needs this node's vote, or until
+    /// `deadline`.
     ///
     /// # Cancel safety
     ///
-    /// The leader takes the node for one that is about to end.
+    /// If the future is dropped, the leader still treats this node as shutting down.
     pub async fn give_up_vote(&self, deadline: Instant) {
-        let boot = self.observer.end();
+        let boot = self.observer.record_own_shutdown();
         let deadline = deadline.min(Instant::now() + LEAVE_WAIT);
-        // A leader of an older build does not know the question.
-        while self.applied.level() >= Level(4) && Instant::now() < deadline {
+        // A leader with an older build does not support this request.
+        while self.applied.level() >= FormatLevel(4) && Instant::now() < deadline {
             match self.metrics().current_leader {
                 Some(leader) if leader == self.me() => return,
-                Some(leader) if self.ask(leader, &Ask::End(boot), VOTERS_POLL * 10).await == Some(true) => {
+                Some(leader)
+                    if self.send_request(leader, &LeadershipRequest::End(boot), VOTERS_POLL * 10).await
+                        == Some(true) =>
+                {
                     return;
                 }
                 _ => tokio::time::sleep(VOTERS_POLL).await,
@@ -175,29 +174,25 @@ impl StepDown {
         }
     }
 
-    /// Has others vote and lead, where this node leads and its process is about to end.
-    ///
-    /// # Errors
-    ///
-    /// Nobody else can lead.
+    /// If this node is the leader, hands its vote and its leadership to other nodes before it shuts down.
     ///
     /// # Cancel safety
     ///
-    /// As [`StepDown::step_down`].
-    pub async fn give_up_lead(&self) -> Result<(), StepDownError> {
-        self.observer.end();
+    /// Same as [`StepDown::step_down`].
+    pub async fn give_up_leadership(&self) -> Result<(), StepDownError> {
+        self.observer.record_own_shutdown();
         loop {
-            let Some(group) = self.observer.look() else { return Ok(()) };
-            if group.may_end(self.me()) {
+            let Some(group) = self.observer.observe() else { return Ok(()) };
+            if group.may_stop(self.me()) {
                 break;
             }
             tokio::time::sleep(VOTERS_POLL).await;
         }
-        self.give_way().await.map(drop)
+        self.transfer().await.map(drop)
     }
 
-    /// Has another node lead in place of this one; says which.
-    pub(crate) async fn give_way(&self) -> Result<NodeId, StepDownError> {
+    /// Transfers this node's leadership to another node, and returns the new leader.
+    pub(crate) async fn transfer(&self) -> Result<NodeId, StepDownError> {
         let term = self.metrics().current_term;
         let deadline = Instant::now() + STEP_DOWN_WAIT;
         loop {
@@ -207,8 +202,8 @@ impl StepDown {
                 Successor::Voter(successor) => return self.hand_over(successor, term).await,
                 Successor::Learner(successor) => successor,
             };
-            if let Some(given) = self.give_vote(learner, term).await {
-                return given;
+            if let Some(result) = self.give_vote(learner, term).await {
+                return result;
             }
             if Instant::now() >= deadline {
                 return Err(StepDownError::NotElected(learner));
@@ -220,7 +215,7 @@ impl StepDown {
     async fn successor(&self) -> Result<Successor, StepDownError> {
         let deadline = Instant::now() + SUCCESSOR_WAIT;
         loop {
-            let group = self.observer.look().ok_or(StepDownError::NoLeader)?;
+            let group = self.observer.observe().ok_or(StepDownError::NoLeader)?;
             match group.successor() {
                 Some(successor) => return Ok(successor),
                 None if group.is_alone() || Instant::now() >= deadline => {
@@ -232,28 +227,34 @@ impl StepDown {
     }
 
     async fn hand_over(&self, successor: NodeId, term: u64) -> Result<NodeId, StepDownError> {
-        let silence = (Silence::begin(&self.raft), self.pause.begin());
-        // Its answer comes when it has called the election; what counts is who leads.
-        let asked = self.ask::<Result<NodeId, StepDownError>>(successor, &Ask::Succeed, STEP_DOWN_WAIT);
+        let silence = (SilenceGuard::new(&self.raft), self.pause.begin());
+        // The successor responds once it has started the election. Only the resulting leader matters.
+        let response = self.send_request::<Result<NodeId, StepDownError>>(
+            successor,
+            &LeadershipRequest::Succeed,
+            STEP_DOWN_WAIT,
+        );
         let deposed = async {
             self.wait_for_term(term).await;
-            // What was written since may be here alone: then the successor cannot be elected, and this node must be.
+            // Recent entries may exist only on this node. Then the successor cannot be elected, and this node
+            // must be.
             drop(silence);
         };
-        let (_, (), leader) = tokio::join!(asked, deposed, self.wait_for_leader(term));
+        let (_, (), leader) = tokio::join!(response, deposed, self.wait_for_leader(term));
         leader.filter(|leader| *leader != self.me()).ok_or(StepDownError::NotElected(successor))
     }
 
-    /// Gives the only vote, which is this node's, to another: that one elects itself. Where it has just died,
-    /// nobody could ever take that back. None if this node leads on: others became voters meanwhile, and only a sole one
-    /// elects itself.
+    /// Gives this node's vote, which is the only one, to `successor`, which then elects itself. If the
+    /// successor has just died, this can never be undone. Returns `None` if this node remains the leader
+    /// because other nodes became voters in the meantime, since only a sole voter elects itself.
     async fn give_vote(&self, successor: NodeId, term: u64) -> Option<Result<NodeId, StepDownError>> {
-        if !self.answers(successor, term).await {
+        if !self.is_responsive(successor, term).await {
             return Some(Err(StepDownError::NoSuccessor));
         }
         let change = async {
             let changed = self.raft.change_membership(BTreeSet::from([successor]), true).await;
-            // It fails where the successor leads before this node has heard of the end of the change. What counts is who leads.
+            // This fails if the successor takes over before this node sees the change complete. Only the
+            // resulting leader matters.
             tracing::debug!(?changed, "transferred the only vote to the successor");
             tokio::time::sleep(Duration::from_millis(self.timing.election_max_ms)).await;
             if self.metrics().state != ServerState::Leader {
@@ -267,14 +268,14 @@ impl StepDown {
         Some(leader.filter(|leader| *leader != self.me()).ok_or(StepDownError::NotElected(successor)))
     }
 
-    /// The successor's side: calls elections until somebody is elected. Each that it loses raises the term, and
-    /// nobody can lead in a lower one: so the others have time for one of their own in between.
-    async fn succeed(&self) -> Result<NodeId, StepDownError> {
+    /// Runs on the successor, and starts elections until a leader is elected. Each lost election raises the
+    /// term, and no node can lead in a lower term, so this pauses to let the others hold their own election.
+    async fn campaign(&self) -> Result<NodeId, StepDownError> {
         let term = self.metrics().current_term;
         let deadline = Instant::now() + STEP_DOWN_WAIT;
         let lease = Duration::from_millis(self.timing.election_max_ms);
         let mut next = Instant::now() + lease + POLL;
-        // The others may have heard the old leader a moment longer.
+        // The others may have received the old leader's last heartbeat slightly later.
         let mut pause = Duration::from_millis(self.timing.heartbeat_ms);
         while Instant::now() < deadline {
             tokio::time::sleep_until(next.min(deadline)).await;
@@ -285,16 +286,16 @@ impl StepDown {
                 break;
             }
             next = Instant::now() + pause;
-            pause = lease * OTHERS_ELECTIONS;
+            pause = lease * ELECTION_RETRY_TIMEOUTS;
         }
         self.elected_after(term).ok_or(StepDownError::NotElected(self.me()))
     }
 
-    /// Whether a node answers a heartbeat that is sent now.
-    async fn answers(&self, node: NodeId, term: u64) -> bool {
-        let (asked, deadline) = (clock::now(), Instant::now() + ANSWER_WAIT);
+    /// Returns whether a node answers a heartbeat that is sent now.
+    async fn is_responsive(&self, node: NodeId, term: u64) -> bool {
+        let (sent_at, deadline) = (clock::now(), Instant::now() + RESPONSE_WAIT);
         while Instant::now() < deadline {
-            if self.observer.has_answered(node, term, asked) {
+            if self.observer.has_answered(node, term, sent_at) {
                 return true;
             }
             if self.raft.trigger().heartbeat().await.is_err() {
@@ -305,7 +306,7 @@ impl StepDown {
         false
     }
 
-    /// Waits until somebody leads in a later term; this node may be it again.
+    /// Waits until there is a leader in a later term, which may be this node again.
     async fn wait_for_leader(&self, term: u64) -> Option<NodeId> {
         let deadline = Instant::now() + STEP_DOWN_WAIT;
         while Instant::now() < deadline {
@@ -330,11 +331,16 @@ impl StepDown {
         if metrics.current_term > term { metrics.current_leader } else { None }
     }
 
-    /// Asks another node; none if it does not answer what this build understands.
-    async fn ask<T: for<'de> Deserialize<'de>>(&self, node: NodeId, ask: &Ask, wait: Duration) -> Option<T> {
-        let body = envelope::encode(Kind::StepDown, ask).ok()?;
-        let answer = self.peers.request_control(node, body, wait).await.ok()?;
-        envelope::decode(Kind::StepDownReply, &answer).ok()
+    /// Sends a request to another node. Returns `None` if there is no response that this build can decode.
+    async fn send_request<T: for<'de> Deserialize<'de>>(
+        &self,
+        node: NodeId,
+        request: &LeadershipRequest,
+        wait: Duration,
+    ) -> Option<T> {
+        let body = envelope::encode(MessageKind::StepDown, request).ok()?;
+        let response = self.peers.request_control(node, body, wait).await.ok()?;
+        envelope::decode(MessageKind::StepDownReply, &response).ok()
     }
 
     fn me(&self) -> NodeId {

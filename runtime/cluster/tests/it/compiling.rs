@@ -1,39 +1,40 @@
-//! Members that cannot run yet what is deployed.
+//! Members that are still compiling a deployed component.
 
 use shardloom_cluster::clock;
 
-use crate::many::World;
+use crate::many::SharedRuntimeCluster;
 
 const SHARDS: u32 = 16;
 
-/// Has these members say that they compile, as they do each second; whoever leads hears it.
-fn compile(world: &World, members: &[usize]) {
+/// Reports these members as compiling, as they would every second. The report goes to every node, so that the
+/// leader receives it.
+fn report_compiling(cluster: &SharedRuntimeCluster, members: &[usize]) {
     for member in members {
-        let id = world.handle(*member).me();
-        (0..world.size()).for_each(|node| world.handle(node).standing().compiles(id, clock::now()));
+        let id = cluster.handle(*member).me();
+        (0..cluster.size()).for_each(|node| cluster.handle(node).status().record_compiling(id, clock::now()));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_compiles_owns_nothing_while_others_can() {
-    let mut world = World::new(SHARDS, 2);
+async fn compiling_member_owns_no_shards() {
+    let mut cluster = SharedRuntimeCluster::new(SHARDS, 2);
     for _ in 0..3 {
-        world.grow().await;
+        cluster.add_node().await;
     }
-    let owned = |node: usize| world.served_by(node);
+    let owned = |node: usize| cluster.served_by(node);
     let all = || (0..3).map(owned).sum::<usize>();
     let holds = |holds: bool, state: &str| if holds { Ok(()) } else { Err(state.to_owned()) };
-    world.until("shards on all nodes", || holds(owned(2) > 0, "none on the last")).await;
+    cluster.until("shards on all nodes", || holds(owned(2) > 0, "none on the last")).await;
     let moved = || {
-        compile(&world, &[2]);
+        report_compiling(&cluster, &[2]);
         holds(owned(2) == 0 && all() == SHARDS as usize, "it owns some")
     };
-    world.until("the others to own all shards", moved).await;
-    world.until("shards on it again", || holds(owned(2) > 0, "none")).await;
+    cluster.until("the others to own all shards", moved).await;
+    cluster.until("shards on it again", || holds(owned(2) > 0, "none")).await;
     let compiles_everywhere = || {
-        compile(&world, &[0, 1, 2]);
-        holds(world.handle(0).standing().compiling(clock::now()).len() == 3, "not heard")
+        report_compiling(&cluster, &[0, 1, 2]);
+        holds(cluster.handle(0).status().compiling(clock::now()).len() == 3, "not heard")
     };
-    world.until("all to compile", compiles_everywhere).await;
-    world.until("all shards served all the same", || holds(all() == SHARDS as usize, "some are not")).await;
+    cluster.until("all to compile", compiles_everywhere).await;
+    cluster.until("all shards served all the same", || holds(all() == SHARDS as usize, "some are not")).await;
 }

@@ -1,20 +1,20 @@
-//! Owners that die under load.
+//! Owners that crash under load.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use shardloom_cluster::shards::state::{Earlier, StateOptions};
+use shardloom_cluster::shards::state::{PriorOutcome, StateOptions};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::timing::Timing;
 use tokio::task::JoinSet;
 
-use crate::world::{Access, PATIENCE, WORKLOAD, World, batch, until};
+use crate::test_cluster::{ClusterAccess, TIMEOUT, TestCluster, WORKLOAD, batch, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_acknowledged_is_lost_when_owners_are_killed() {
-    let mut world = World::start(3, 8).await;
+async fn acknowledged_writes_survive_owner_crash() {
+    let mut cluster = TestCluster::start(3, 8).await;
     let mut written: BTreeMap<(u32, String), String> = BTreeMap::new();
     let mut request = 0;
     for round in 0..3 {
@@ -22,47 +22,48 @@ async fn nothing_acknowledged_is_lost_when_owners_are_killed() {
             let (shard, key) = (number % 8, format!("k{}", number % 50));
             let value = format!("{round} {number}");
             request += 1;
-            world.write(ShardId(shard), request, &[(&key, Some(&value))]).await;
+            cluster.write(ShardId(shard), request, &[(&key, Some(&value))]).await;
             written.insert((shard, key), value);
         }
-        let (owner, _) = world.owner(ShardId(round)).await;
-        world.kill(owner).await;
+        let (owner, _) = cluster.owner(ShardId(round)).await;
+        cluster.kill(owner).await;
         for ((shard, key), value) in &written {
             assert_eq!(
-                world.read(ShardId(*shard), key).await.unwrap(),
+                cluster.read(ShardId(*shard), key).await.unwrap(),
                 value.as_str(),
                 "round {round}, {key}"
             );
         }
-        world.restart(owner).await;
+        cluster.restart(owner).await;
     }
 }
 
-/// What the callers of a test share.
+/// The state that a test's callers share.
 #[derive(Default)]
 struct Load {
     stop: AtomicBool,
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     calls: AtomicU64,
 }
 
 impl Load {
-    /// Waits until some more writes were acknowledged.
-    async fn go_on(&self) {
+    /// Waits until more writes have been acknowledged.
+    async fn wait_for_progress(&self) {
         let before = self.calls.load(Ordering::SeqCst);
         until("writes to be acknowledged", || self.calls.load(Ordering::SeqCst) >= before + 200).await;
     }
 }
 
-/// Counts up in one key, from what it reads there, until told to stop; the last number that was acknowledged.
-async fn count(access: Access, shard: ShardId, caller: u32, load: Arc<Load>) -> u64 {
+/// Increments the counter in one key with read-modify-write until stopped. Returns the last acknowledged
+/// value.
+async fn increment_until_stopped(access: ClusterAccess, shard: ShardId, caller: u32, load: Arc<Load>) -> u64 {
     let (key, mut acknowledged) = (format!("counter {caller}"), 0);
     while !load.stop.load(Ordering::SeqCst) {
         let (_, state) = access.owner(shard).await;
         let Ok(found) = state.get(WORKLOAD, key.as_bytes()) else { continue };
         let found =
             found.map_or(0, |value| std::str::from_utf8(&value).unwrap().trim().parse::<u64>().unwrap());
-        // What is read may be more than what was acknowledged, by calls that were not; never less.
+        // The value can exceed the acknowledged one, because of unacknowledged calls, but can never be lower.
         assert!(
             found >= acknowledged,
             "shard {shard}: {found} is read after {acknowledged} was acknowledged"
@@ -72,14 +73,14 @@ async fn count(access: Access, shard: ShardId, caller: u32, load: Arc<Load>) -> 
         let Ok(position) = state.write(&batch(request, &[(&key, Some(&next))])).await else { continue };
         let mut committed = state.committed();
         let reached = committed.wait_for(|reached| *reached >= position);
-        let reached = tokio::time::timeout(PATIENCE, reached).await.unwrap().is_ok();
-        // A state keeps its node's database open: it must be gone before that starts again.
+        let reached = tokio::time::timeout(TIMEOUT, reached).await.unwrap().is_ok();
+        // A state keeps its node's database open, so it must be dropped before that node restarts.
         drop(state);
         if reached {
             acknowledged = found + 1;
             load.calls.fetch_add(1, Ordering::SeqCst);
             let (_, state) = access.owner(shard).await;
-            if let Ok(Earlier::Replied(_, reply)) = state.earlier(request) {
+            if let Ok(PriorOutcome::Replied(_, reply)) = state.prior_outcome(request) {
                 assert_eq!(reply, format!("done {request}"));
             }
         }
@@ -88,40 +89,45 @@ async fn count(access: Access, shard: ShardId, caller: u32, load: Arc<Load>) -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn counters_never_go_back_while_nodes_are_killed_and_come_back() {
+async fn counters_stay_monotonic_across_crashes() {
     const SHARDS: u32 = 8;
     let eager = StateOptions {
         flush_bytes: 16 << 10,
         flush_every: Duration::from_millis(300),
         ..StateOptions::default()
     };
-    let mut world = World::start_with(3, SHARDS, Timing::DEFAULT, eager).await;
+    let mut cluster = TestCluster::start_with(3, SHARDS, Timing::DEFAULT, eager).await;
     let (load, mut callers) = (Arc::new(Load::default()), JoinSet::new());
     for caller in 0..16 {
-        callers.spawn(count(world.access(), ShardId(caller % SHARDS), caller, load.clone()));
+        callers.spawn(increment_until_stopped(
+            cluster.access(),
+            ShardId(caller % SHARDS),
+            caller,
+            load.clone(),
+        ));
     }
     for round in 0..6_usize {
         let node = round % 3;
-        load.go_on().await;
+        load.wait_for_progress().await;
         match round {
-            // All of them at once.
+            // Kill all nodes at once.
             5 => {
                 for node in 0..3 {
-                    world.kill(node).await;
+                    cluster.kill(node).await;
                 }
-                world.restart_all().await;
+                cluster.restart_all().await;
             }
             _ => {
-                world.kill(node).await;
-                world.wait_until_served().await;
-                load.go_on().await;
-                world.restart(node).await;
-                world.wait_until_whole().await;
+                cluster.kill(node).await;
+                cluster.wait_until_served().await;
+                load.wait_for_progress().await;
+                cluster.restart(node).await;
+                cluster.wait_until_replicated().await;
             }
         }
     }
-    world.wait_until_served().await;
-    load.go_on().await;
+    cluster.wait_until_served().await;
+    load.wait_for_progress().await;
     load.stop.store(true, Ordering::SeqCst);
     let counted = callers.join_all().await;
     assert!(counted.iter().all(|acknowledged| *acknowledged > 0));

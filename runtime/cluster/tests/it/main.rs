@@ -1,4 +1,5 @@
-//! Real nodes in one process: real disks, QUIC over loopback; each node on a runtime of its own, so that it can be killed.
+//! Tests with real nodes in one process, using real disks and QUIC over loopback. Each node has its own
+//! runtime, so that it can be killed.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -11,10 +12,10 @@ mod limits;
 mod many;
 mod partition;
 mod ports;
+mod readmission;
 mod rejoining;
 mod requests;
 mod snapshots;
 mod state;
 mod step_down;
-mod taken_anew;
-mod world;
+mod test_cluster;

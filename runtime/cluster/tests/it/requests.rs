@@ -1,69 +1,73 @@
-//! Which calls were carried out is known wherever their shard goes.
+//! The record of executed calls moves with their shard.
 
-use shardloom_cluster::shards::state::Earlier;
+use shardloom_cluster::shards::state::PriorOutcome;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::timing::Timing;
 use shardloom_sharding::requests::{OpenRequests, RequestId};
 
 use crate::snapshots::eager;
-use crate::world::World;
+use crate::test_cluster::TestCluster;
 
 const SHARD: ShardId = ShardId(0);
-/// Writes of others between two looks: more than a shard keeps replies, and than its log keeps entries.
-const OTHERS: u64 = 200;
+/// The number of unrelated writes between two checks. This exceeds the replies that a shard retains, and the
+/// entries that its log retains.
+const UNRELATED_WRITES: u64 = 200;
 
-/// Two calls that are still open, of a node that hears nothing, and calls of another node.
+/// Two open calls from a node that receives no replies, and the calls of another node.
 struct Calls {
-    carried_out: RequestId,
+    executed: RequestId,
     lost: RequestId,
     others: OpenRequests,
     now: u64,
 }
 
 impl Calls {
-    async fn write(&mut self, world: &World) {
-        for _ in 0..OTHERS {
+    async fn write(&mut self, cluster: &TestCluster) {
+        for _ in 0..UNRELATED_WRITES {
             self.now += 1;
             let id = self.others.begin(self.now);
-            world.write(SHARD, id.0, &[("key", Some(&"x".repeat(600)))]).await;
+            cluster.write(SHARD, id.0, &[("key", Some(&"x".repeat(600)))]).await;
             self.others.end(id);
         }
     }
 
-    /// The one that was carried out is never taken for a new one, and the one that was not can still be
-    /// carried out.
-    async fn check(&self, world: &World, way: &str) {
-        let (_, state) = world.owner(SHARD).await;
-        let earlier = state.earlier(self.carried_out.0).unwrap();
-        assert!(matches!(earlier, Earlier::CarriedOut(_) | Earlier::Replied(..)), "{way}: {earlier:?}");
-        assert_eq!(state.earlier(self.lost.0).unwrap(), Earlier::Nothing, "{way}");
+    /// Checks that the executed call is never mistaken for a new one, and that the lost call can still be
+    /// executed.
+    async fn check(&self, cluster: &TestCluster, context: &str) {
+        let (_, state) = cluster.owner(SHARD).await;
+        let earlier = state.prior_outcome(self.executed.0).unwrap();
+        assert!(
+            matches!(earlier, PriorOutcome::Executed(_) | PriorOutcome::Replied(..)),
+            "{context}: {earlier:?}"
+        );
+        assert_eq!(state.prior_outcome(self.lost.0).unwrap(), PriorOutcome::NotExecuted, "{context}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_may_be_asked_for_is_known_wherever_its_shard_goes() {
-    let mut world = World::start_with(3, 1, Timing::DEFAULT, eager()).await;
-    let mut deaf = OpenRequests::new(1);
-    let (carried_out, lost) = (deaf.begin(1), deaf.begin(2));
-    let mut calls = Calls { carried_out, lost, others: OpenRequests::new(2), now: 10 };
-    world.write(SHARD, carried_out.0, &[("asked", Some("1"))]).await;
-    calls.write(&world).await;
-    calls.check(&world, "the first owner").await;
+async fn executed_call_is_known_after_moves() {
+    let mut cluster = TestCluster::start_with(3, 1, Timing::DEFAULT, eager()).await;
+    let mut unanswered = OpenRequests::new(1);
+    let (executed, lost) = (unanswered.begin(1), unanswered.begin(2));
+    let mut calls = Calls { executed, lost, others: OpenRequests::new(2), now: 10 };
+    cluster.write(SHARD, executed.0, &[("asked", Some("1"))]).await;
+    calls.write(&cluster).await;
+    calls.check(&cluster, "the first owner").await;
 
-    let (owner, _) = world.owner(SHARD).await;
-    world.kill(owner).await;
-    world.wait_until_served().await;
-    calls.check(&world, "the next owner").await;
-    calls.write(&world).await;
-    world.restart(owner).await;
-    world.gather_on(owner).await;
-    calls.check(&world, "an owner that was made by a snapshot").await;
+    let (owner, _) = cluster.owner(SHARD).await;
+    cluster.kill(owner).await;
+    cluster.wait_until_served().await;
+    calls.check(&cluster, "the next owner").await;
+    calls.write(&cluster).await;
+    cluster.restart(owner).await;
+    cluster.move_all_shards_to(owner).await;
+    calls.check(&cluster, "an owner that was made by a snapshot").await;
 
-    calls.write(&world).await;
+    calls.write(&cluster).await;
     for node in 0..3 {
-        world.kill(node).await;
+        cluster.kill(node).await;
     }
-    world.restart_all().await;
-    world.wait_until_served().await;
-    calls.check(&world, "an owner that has started from its disk").await;
+    cluster.restart_all().await;
+    cluster.wait_until_served().await;
+    calls.check(&cluster, "an owner that has started from its disk").await;
 }

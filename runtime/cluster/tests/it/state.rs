@@ -1,22 +1,22 @@
-//! What is written on the owner of a shard is there afterwards.
+//! Writes on a shard's owner are visible and durable.
 
 use bytes::Bytes;
 use shardloom_cluster::shards::state::limits::{
-    KEY_BYTES_MAX, REPLIES_MAX, REPLY_KEPT_BYTES_MAX, VALUE_BYTES_MAX,
+    KEY_BYTES_MAX, REPLIES_MAX, REPLY_STORED_BYTES_MAX, VALUE_BYTES_MAX,
 };
-use shardloom_cluster::shards::state::{Earlier, NotWritten, ScanLimit, StateError};
+use shardloom_cluster::shards::state::{BatchWriteError, PriorOutcome, ScanLimit, StateError};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::ids::{Epoch, ShardId, Tail};
 
-use crate::world::{PATIENCE, WORKLOAD, World, batch, reply_of, until};
+use crate::test_cluster::{TIMEOUT, TestCluster, WORKLOAD, batch, reply_of, until};
 
 const SHARD: ShardId = ShardId(3);
 const ALL: ScanLimit = ScanLimit { rows: 10_000, bytes: usize::MAX };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_are_read_at_once_and_scanned_in_order() {
-    let world = World::start(1, 4).await;
-    let (_, state) = world.owner(SHARD).await;
+async fn writes_are_visible_and_ordered() {
+    let cluster = TestCluster::start(1, 4).await;
+    let (_, state) = cluster.owner(SHARD).await;
     let first =
         state.write(&batch(1, &[("b", Some("2")), ("a", Some("1")), ("c", Some("3"))])).await.unwrap();
     assert_eq!(state.last(), first);
@@ -34,17 +34,17 @@ async fn writes_are_read_at_once_and_scanned_in_order() {
     assert_eq!(reply_of(&state, 2), (second, "done 2".into()));
     let mut committed = state.committed();
     let reached = committed.wait_for(|reached| *reached >= second);
-    tokio::time::timeout(PATIENCE, reached).await.unwrap().unwrap();
-    let handle = world.handle(0);
+    tokio::time::timeout(TIMEOUT, reached).await.unwrap().unwrap();
+    let handle = cluster.handle(0);
     assert!(handle.states().open(SHARD, state.at().epoch).is_some());
     assert!(handle.states().open(SHARD, Epoch(0)).is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_that_is_short_in_rows_and_bytes_has_them_all() {
+async fn scan_stops_only_at_limit() {
     const ROWS: usize = 20;
-    let world = World::start(1, 4).await;
-    let (_, state) = world.owner(SHARD).await;
+    let cluster = TestCluster::start(1, 4).await;
+    let (_, state) = cluster.owner(SHARD).await;
     let value = "v".repeat(VALUE_BYTES_MAX);
     for number in 0..ROWS {
         let key = format!("{number:02}");
@@ -59,37 +59,37 @@ async fn a_scan_that_is_short_in_rows_and_bytes_has_them_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_large_is_refused_and_nothing_of_it_happens() {
-    let world = World::start(1, 4).await;
-    let (_, state) = world.owner(SHARD).await;
+async fn oversized_write_has_no_effect() {
+    let cluster = TestCluster::start(1, 4).await;
+    let (_, state) = cluster.owner(SHARD).await;
     let before = state.last();
-    let one = |key: usize, value: usize, copies: usize| WriteBatch {
+    let sized_batch = |key: usize, value: usize, copies: usize| WriteBatch {
         changes: vec![Change { key: vec![b'k'; key].into(), value: Some(vec![0; value].into()) }; copies],
         ..batch(1, &[])
     };
     for (what, large) in [
-        ("a key", one(KEY_BYTES_MAX + 1, 1, 1)),
-        ("a value", one(1, VALUE_BYTES_MAX + 1, 1)),
-        ("a batch of writes", one(1, VALUE_BYTES_MAX, 20)),
+        ("a key", sized_batch(KEY_BYTES_MAX + 1, 1, 1)),
+        ("a value", sized_batch(1, VALUE_BYTES_MAX + 1, 1)),
+        ("a batch of writes", sized_batch(1, VALUE_BYTES_MAX, 20)),
     ] {
-        let refused = state.write(&large).await.unwrap_err();
-        assert!(matches!(refused, NotWritten::TooLarge { what: found, .. } if found == what), "{refused}");
+        let error = state.write(&large).await.unwrap_err();
+        assert!(matches!(error, BatchWriteError::TooLarge { what: found, .. } if found == what), "{error}");
     }
     assert_eq!(state.last(), before);
-    // The largest of each goes through.
-    state.write(&one(KEY_BYTES_MAX, VALUE_BYTES_MAX, 1)).await.unwrap();
-    // Of a reply that is too large only is kept that it was given.
-    let reply = Some(Bytes::from(vec![0; REPLY_KEPT_BYTES_MAX + 1]));
+    // The maximum sizes are accepted.
+    state.write(&sized_batch(KEY_BYTES_MAX, VALUE_BYTES_MAX, 1)).await.unwrap();
+    // For an oversized reply, only the fact that the call was executed is retained.
+    let reply = Some(Bytes::from(vec![0; REPLY_STORED_BYTES_MAX + 1]));
     let position = state.write(&WriteBatch { reply, ..batch(9, &[]) }).await.unwrap();
-    assert_eq!(state.earlier(9).unwrap(), Earlier::CarriedOut(position));
+    assert_eq!(state.prior_outcome(9).unwrap(), PriorOutcome::Executed(position));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_recorded_size_is_that_of_the_rows_even_where_writers_overlap() {
+async fn recorded_size_matches_with_concurrent_writers() {
     const WRITES: u128 = 2_000;
-    let world = World::start(1, 4).await;
-    let (_, state) = world.owner(SHARD).await;
-    // All of them make and remove the same key.
+    let cluster = TestCluster::start(1, 4).await;
+    let (_, state) = cluster.owner(SHARD).await;
+    // All writers create and remove the same key.
     let writers = (0..4_u128).map(|writer| {
         let state = state.clone();
         async move {
@@ -100,8 +100,8 @@ async fn the_recorded_size_is_that_of_the_rows_even_where_writers_overlap() {
         }
     });
     let mut tasks: tokio::task::JoinSet<()> = writers.collect();
-    while let Some(ended) = tasks.join_next().await {
-        ended.unwrap();
+    while let Some(result) = tasks.join_next().await {
+        result.unwrap();
     }
     let rows = state.scan(WORKLOAD, b"", None, ALL).unwrap();
     let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
@@ -109,25 +109,25 @@ async fn the_recorded_size_is_that_of_the_rows_even_where_writers_overlap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_committed_is_there_after_every_node_was_closed_or_killed() {
-    let mut world = World::start(3, 4).await;
+async fn committed_writes_survive_full_restart() {
+    let mut cluster = TestCluster::start(3, 4).await;
     let value = "v".repeat(1000);
-    // Enough that some of it is flushed, and the newest not.
+    // Write enough that the older writes are flushed, but the newest are not.
     for number in 0..600_u32 {
         let key = format!("key {:03}", number % 400);
-        world.write(SHARD, u128::from(number), &[(&key, Some(&format!("{number} {value}")))]).await;
+        cluster.write(SHARD, u128::from(number), &[(&key, Some(&format!("{number} {value}")))]).await;
     }
-    world.write(SHARD, 1000, &[("key 000", None)]).await;
+    cluster.write(SHARD, 1000, &[("key 000", None)]).await;
     for round in 0..2 {
         for node in 0..3 {
             match round {
-                0 => world.close(node).await,
-                _ => world.kill(node).await,
+                0 => cluster.close(node).await,
+                _ => cluster.kill(node).await,
             }
         }
-        world.restart_all().await;
-        world.wait_until_served().await;
-        let (_, state) = world.owner(SHARD).await;
+        cluster.restart_all().await;
+        cluster.wait_until_served().await;
+        let (_, state) = cluster.owner(SHARD).await;
         let rows = state.scan(WORKLOAD, b"", None, ALL).unwrap();
         assert_eq!(rows.len(), 399);
         let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
@@ -143,27 +143,27 @@ async fn what_was_committed_is_there_after_every_node_was_closed_or_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_no_replica_of_a_shard_any_more_keeps_nothing_of_it() {
+async fn former_replica_deletes_shard_data() {
     const SHARDS: u32 = 8;
-    let mut world = World::start(3, SHARDS).await;
+    let mut cluster = TestCluster::start(3, SHARDS).await;
     for shard in (0..SHARDS).map(ShardId) {
-        world.write(shard, u128::from(shard.0), &[("a", Some("1"))]).await;
+        cluster.write(shard, u128::from(shard.0), &[("a", Some("1"))]).await;
     }
-    world.grow().await;
-    until("the new node has replicas", || world.replicas_on(3) > 0).await;
-    world.wait_until_whole().await;
+    cluster.add_node().await;
+    until("the new node has replicas", || cluster.replicas_on(3) > 0).await;
+    cluster.wait_until_replicated().await;
     let orphans = |node: usize| {
-        let handle = world.handle(node);
+        let handle = cluster.handle(node);
         let applied = handle.applied().read();
         let map = applied.control.as_ref().unwrap().shards.committed();
         let holds = |shard: &ShardId| map.replicas(*shard).any(|replica| replica.node == handle.me());
         (0..SHARDS).map(ShardId).filter(|shard| !holds(shard)).collect::<Vec<ShardId>>()
     };
     assert!((0..3).any(|node| !orphans(node).is_empty()), "every node holds every shard still");
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     for node in 0..4 {
         loop {
-            let ends = world.handle(node).log_ends().of(orphans(node)).await.unwrap();
+            let ends = cluster.handle(node).log_ends().read(orphans(node)).await.unwrap();
             if ends.iter().all(|(_, tail)| *tail == Tail::default()) {
                 break;
             }
@@ -172,21 +172,21 @@ async fn a_node_that_is_no_replica_of_a_shard_any_more_keeps_nothing_of_it() {
         }
     }
     for shard in (0..SHARDS).map(ShardId) {
-        assert_eq!(world.read(shard, "a").await.unwrap(), "1");
+        assert_eq!(cluster.read(shard, "a").await.unwrap(), "1");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_ends_with_its_epoch() {
-    let world = World::start(3, 4).await;
-    world.write(SHARD, 1, &[("a", Some("1"))]).await;
-    let (owner, old) = world.owner(SHARD).await;
+async fn served_state_ends_with_epoch() {
+    let cluster = TestCluster::start(3, 4).await;
+    cluster.write(SHARD, 1, &[("a", Some("1"))]).await;
+    let (owner, old) = cluster.owner(SHARD).await;
     let committed = old.committed();
-    world.leave(owner).await;
-    until("another node serves", || world.served(SHARD).is_some_and(|(node, _)| node != owner)).await;
+    cluster.leave(owner).await;
+    until("another node serves", || cluster.served(SHARD).is_some_and(|(node, _)| node != owner)).await;
     until("nobody commits any more", || committed.has_changed().is_err()).await;
     assert!(matches!(old.get(WORKLOAD, b"a"), Err(StateError::NotServed)));
     assert!(matches!(old.scan(WORKLOAD, b"", None, ALL), Err(StateError::NotServed)));
-    assert!(matches!(old.write(&batch(2, &[])).await, Err(NotWritten::NotServed)));
-    assert_eq!(world.read(SHARD, "a").await.unwrap(), "1");
+    assert!(matches!(old.write(&batch(2, &[])).await, Err(BatchWriteError::NotServed)));
+    assert_eq!(cluster.read(SHARD, "a").await.unwrap(), "1");
 }

@@ -1,51 +1,54 @@
-//! Takes a node in; uses up the token. From level 4 on nodes join by [`Joining`](crate::Joining).
+//! Adds a node and consumes its join token. From level 4, nodes join with [`JoinMember`](crate::Joining)
+//! instead.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
 use crate::events::Event;
-use crate::level::Level;
+use crate::level::FormatLevel;
 use crate::member::Member;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddMember {
-    /// The new member.
     pub member: Member,
-    /// Digest of the token that it came with; it must exist.
+    /// The digest of the node's join token, which must exist.
     pub token: Digest,
 }
 
 impl Operation for AddMember {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         self.member.standing.level()
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.add_member(self.member.clone(), self.token)?;
-        state.tell(entry.index, joined(&self.member));
-        Ok(Outcome::Done)
+        state.record_event(entry.index, join_event(&self.member));
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
-        said(joins(&self.member))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(describe_join(&self.member))
     }
 }
 
-/// The event of a node that has joined.
-pub(crate) fn joined(member: &Member) -> Event {
+/// Returns the event for a node that has joined.
+pub(crate) fn join_event(member: &Member) -> Event {
     Event::MemberJoined { node: member.node, standing: member.standing }
 }
 
-/// What the audit says of a node that joins.
-pub(crate) fn joins(member: &Member) -> String {
-    format!("join as node {} at {}{}", member.node, member.addresses.http, in_zone(&member.zone))
+/// Returns the audit text for a node that joins.
+pub(crate) fn describe_join(member: &Member) -> String {
+    format!("join as node {} at {}{}", member.node, member.addresses.http, zone_suffix(&member.zone))
 }
 
-/// The zone, where there is one.
-pub(crate) fn in_zone(name: &str) -> String {
+/// Formats the zone as a suffix, which is empty if there is no zone.
+pub(crate) fn zone_suffix(name: &str) -> String {
     if name.is_empty() { String::new() } else { format!(", zone {name}") }
 }

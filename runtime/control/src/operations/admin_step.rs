@@ -14,19 +14,19 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::KeptName;
+use shardloom_protocol::saved::SavedName;
 
-use super::restore::begin_again;
+use super::restore::workload_from_saved;
 use super::{DeleteState, RetainForBackup};
 use crate::admin_operations::{
-    AdminOperation, AdminOperations, Conversion, Ending, INVOCATION_BYTES_MAX, Invocation, OPERATIONS_SINCE,
-    OperationError, OperationKind,
+    AdminOperation, AdminOperations, Conversion, EndReason, INVOCATION_BYTES_MAX, Invocation,
+    OPERATIONS_SINCE, OperationError, OperationKind,
 };
 use crate::events::Event;
-use crate::level::{self, Level};
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
-use crate::restores::{RestoreChange, RestoreRefused};
+use crate::level::{self, FormatLevel};
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::restores::{RestoreChange, RestoreError};
 use crate::state::ControlState;
 
 /// A step of an admin operation.
@@ -49,7 +49,7 @@ pub enum AdminStep {
         /// The backup that has the original rows.
         backup: Digest,
         /// The converted workload, by its name.
-        names: BTreeMap<String, KeptName>,
+        names: BTreeMap<String, SavedName>,
     },
     /// Completes a backup. Success proves that no state was deleted or restored since it began.
     Complete {
@@ -57,10 +57,7 @@ pub enum AdminStep {
         operation: u64,
     },
     /// Aborts an operation, and undoes it as far as possible.
-    Abort {
-        /// The operation.
-        operation: u64,
-    },
+    Abort { operation: u64 },
     /// Ends a backup that was not renewed in time.
     Expire {
         /// The backup.
@@ -70,7 +67,6 @@ pub enum AdminStep {
     DeleteState {
         /// The last index that the client had seen when it started.
         since: u64,
-        /// The deletion.
         deletion: DeleteState,
     },
 }
@@ -89,7 +85,6 @@ pub enum FirstStep {
 /// The first step of `to-objects`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartConversion {
-    /// The workload.
     pub name: String,
     /// A random number that identifies the client's run.
     pub token: u64,
@@ -106,17 +101,21 @@ impl FirstStep {
 }
 
 impl Operation for AdminStep {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         match self {
             AdminStep::Begin { first, .. } => first.operation().level().max(OPERATIONS_SINCE),
             AdminStep::RestoreConverted { names, .. } => {
-                names.values().map(level::of_kept).fold(OPERATIONS_SINCE, Level::max)
+                names.values().map(level::required_by_saved).fold(OPERATIONS_SINCE, FormatLevel::max)
             }
             _ => OPERATIONS_SINCE,
         }
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         match self {
             AdminStep::Begin { since, invocation, first } => {
                 let parts = invocation.directory.iter().chain(&invocation.options);
@@ -130,16 +129,18 @@ impl Operation for AdminStep {
                 state.restore_converted(entry, *operation, *backup, names)?;
             }
             AdminStep::Complete { operation } => {
-                state.end_backup(entry.index, *operation, Ending::Completed)?
+                state.end_backup(entry.index, *operation, EndReason::Completed)?
             }
             AdminStep::DeleteState { since, deletion } => {
                 state.check_unchanged(&[&deletion.name], *since)?;
                 return deletion.apply(state, entry);
             }
             AdminStep::Abort { operation } => state.abort(entry.index, *operation)?,
-            AdminStep::Expire { operation } => state.end_backup(entry.index, *operation, Ending::Expired)?,
+            AdminStep::Expire { operation } => {
+                state.end_backup(entry.index, *operation, EndReason::Expired)?
+            }
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
     fn workload(&self) -> Option<&str> {
@@ -159,55 +160,61 @@ impl Operation for AdminStep {
         }
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         match self {
-            AdminStep::Begin { first, .. } => first.operation().about(),
+            AdminStep::Begin { first, .. } => first.operation().audit_summary(),
             AdminStep::RestoreConverted { operation, backup, .. } => {
                 Some((format!("write the converted rows of operation {operation}"), Some(*backup)))
             }
-            AdminStep::DeleteState { deletion, .. } => deletion.about(),
-            AdminStep::Abort { operation } => said(format!("abort operation {operation}")),
+            AdminStep::DeleteState { deletion, .. } => deletion.audit_summary(),
+            AdminStep::Abort { operation } => plain_summary(format!("abort operation {operation}")),
             AdminStep::Complete { .. } | AdminStep::Expire { .. } => None,
         }
     }
 }
 
 impl Operation for StartConversion {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         OPERATIONS_SINCE
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let StartConversion { name, token } = self;
         if state.admin_operations.by_token(*token).is_some() {
-            return Ok(Outcome::Done);
+            return Ok(ControlOutcome::Done);
         }
         state.admin_operations.check_unlocked(name)?;
-        let workload =
-            state.workloads.get(name).ok_or_else(|| Refused::UnknownWorkload { name: name.clone() })?;
+        let workload = state
+            .workloads
+            .get(name)
+            .ok_or_else(|| ControlRejection::UnknownWorkload { name: name.clone() })?;
         let labels = state.later.exclusions.required_by(name).cloned().unwrap_or_default();
         let conversion = Conversion {
             token: *token,
             name: name.clone(),
             was_paused: state.level_6.paused.contains(name),
-            original: Some(workload.to_keep(labels)),
+            original: Some(workload.to_saved(labels)),
             restore: None,
         };
         state.start_operation(entry, OperationKind::ToObjects(Box::new(conversion)))?;
         state.undeploy(entry.index, name)?;
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
     fn changes_access(&self) -> bool {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("undeploy {} to convert it to objects", self.name))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!("undeploy {} to convert it to objects", self.name))
     }
 }
 
-fn invalid(reason: String) -> Refused {
+fn invalid(reason: String) -> ControlRejection {
     OperationError::Invalid { reason }.into()
 }
 
@@ -217,7 +224,11 @@ impl ControlState {
     }
 
     /// Starts an operation at this entry. Below [`OPERATIONS_SINCE`] it does nothing.
-    pub(crate) fn start_operation(&mut self, entry: &Entry, kind: OperationKind) -> Result<(), Refused> {
+    pub(crate) fn start_operation(
+        &mut self,
+        entry: &ApplyContext,
+        kind: OperationKind,
+    ) -> Result<(), ControlRejection> {
         if self.level() < OPERATIONS_SINCE {
             return Ok(());
         }
@@ -246,9 +257,9 @@ impl ControlState {
         changed.map_or(Ok(()), |name| Err(OperationError::Outdated { subject: (*name).to_owned() }))
     }
 
-    /// The error for a restore that cannot begin because a different one is running.
-    pub(crate) fn another_restore(&self) -> Refused {
-        let Some(running) = self.admin_operations.restoring() else { return RestoreRefused::Another.into() };
+    /// Returns the error for a restore that cannot begin because a different one is running.
+    pub(crate) fn restore_conflict_error(&self) -> ControlRejection {
+        let Some(running) = self.admin_operations.restoring() else { return RestoreError::Another.into() };
         let activity = "only one restore runs at a time, and another backup is being restored, or the same one \
                         with other options";
         OperationError::Locked { id: running.id, activity: activity.to_owned() }.into()
@@ -265,7 +276,7 @@ impl ControlState {
     }
 
     /// Ends the operation that runs a restore.
-    pub(crate) fn end_restore_operation(&mut self, index: u64, restore: u64, ending: Ending) {
+    pub(crate) fn end_restore_operation(&mut self, index: u64, restore: u64, ending: EndReason) {
         let table = Arc::clone(&self.admin_operations);
         let Some(operation) = table.running().find(|operation| operation.restore() == Some(restore)) else {
             return;
@@ -281,11 +292,11 @@ impl ControlState {
 
     fn restore_converted(
         &mut self,
-        entry: &Entry,
+        entry: &ApplyContext,
         id: u64,
         backup: Digest,
-        names: &BTreeMap<String, KeptName>,
-    ) -> Result<(), Refused> {
+        names: &BTreeMap<String, SavedName>,
+    ) -> Result<(), ControlRejection> {
         let OperationKind::ToObjects(conversion) = &self.admin_operations.get(id)?.kind else {
             return Err(invalid(format!("operation {id} is not a conversion to objects")));
         };
@@ -303,8 +314,8 @@ impl ControlState {
     }
 
     /// Ends a backup. Repeating the step succeeds, because its reply may have been lost.
-    fn end_backup(&mut self, index: u64, id: u64, ending: Ending) -> Result<(), Refused> {
-        if self.admin_operations.ending(id) == Some(ending) {
+    fn end_backup(&mut self, index: u64, id: u64, ending: EndReason) -> Result<(), ControlRejection> {
+        if self.admin_operations.end_reason(id) == Some(ending) {
             return Ok(());
         }
         let backup = self.admin_operations.get(id)?.clone();
@@ -315,8 +326,8 @@ impl ControlState {
         Ok(())
     }
 
-    fn abort(&mut self, index: u64, id: u64) -> Result<(), Refused> {
-        if self.admin_operations.ending(id) == Some(Ending::Aborted) {
+    fn abort(&mut self, index: u64, id: u64) -> Result<(), ControlRejection> {
+        if self.admin_operations.end_reason(id) == Some(EndReason::Aborted) {
             return Ok(());
         }
         let operation = self.admin_operations.get(id)?.clone();
@@ -330,29 +341,34 @@ impl ControlState {
         };
         let nested = self.admin_operations.running().find(is_nested).filter(|_| !operation.kind.is_backup());
         if let Some(backup) = nested.map(|backup| backup.id) {
-            self.end_backup(index, backup, Ending::Aborted)?;
+            self.end_backup(index, backup, EndReason::Aborted)?;
         }
         match (operation.restore(), operation.kind) {
-            (Some(restore), _) => self.give_up_restore(index, restore),
+            (Some(restore), _) => self.abort_restore(index, restore),
             (None, OperationKind::ToObjects(conversion)) => self.redeploy_original(index, id, *conversion),
-            (None, _) => self.end_backup(index, id, Ending::Aborted),
+            (None, _) => self.end_backup(index, id, EndReason::Aborted),
         }
     }
 
     /// Aborts a conversion that has not touched the state yet.
-    fn redeploy_original(&mut self, index: u64, id: u64, conversion: Conversion) -> Result<(), Refused> {
+    fn redeploy_original(
+        &mut self,
+        index: u64,
+        id: u64,
+        conversion: Conversion,
+    ) -> Result<(), ControlRejection> {
         let Conversion { name, original, .. } = conversion;
         let missing = || invalid(format!("operation {id} has no versions of {name}"));
         let original = original.ok_or_else(missing)?;
         let labels = original.require_labels.clone();
-        let workload = begin_again(index, original).ok_or_else(missing)?;
+        let workload = workload_from_saved(index, original).ok_or_else(missing)?;
         let (version, component) = (workload.current.version, workload.current.spec.component);
-        self.later.exclusions.require(&name, labels);
-        self.forget_left(&name);
+        self.later.exclusions.set_required_labels(&name, labels);
+        self.clear_undeployed_placement(&name);
         self.retired.remove(&name);
         self.workloads.insert(name.clone(), workload);
-        self.tell(index, Event::Deployed { name, version, component });
-        self.operations_mut().end(id, index, Ending::Aborted);
+        self.record_event(index, Event::Deployed { name, version, component });
+        self.operations_mut().end(id, index, EndReason::Aborted);
         Ok(())
     }
 }

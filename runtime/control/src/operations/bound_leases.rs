@@ -1,33 +1,36 @@
-//! How long leases may run (rule 17): see `protocol::lease::LeaseBound`.
+//! Limits the duration of leases (rule 17). See `protocol::lease::LeaseBound`.
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::Term;
 
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundLeases {
-    /// The term in which it was decided; void in another.
+    /// The term in which this was decided. The entry has no effect in any other term.
     pub term: Term,
-    /// The bound, in milliseconds.
+    /// The maximum lease duration, in milliseconds.
     pub ms: u32,
 }
 
 impl Operation for BoundLeases {
-    fn level(&self) -> Level {
-        Level(4)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(4)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.level_4.leases.apply(entry.term, self.term, self.ms);
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         None
     }
 }

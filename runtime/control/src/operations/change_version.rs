@@ -1,70 +1,76 @@
-//! Other versions of a workload run from this entry on.
+//! Starts a canary, promotes it, or rolls a workload back.
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::canary;
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 use crate::versions::VersionChange;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeVersion {
-    /// Its name.
+    /// The workload.
     pub name: String,
-    /// The activation that this goes by; another one: conflict.
+    /// The activation that the change is based on. Any other activation is a conflict.
     pub base: u64,
-    /// What changes.
     pub change: VersionChange,
 }
 
 impl Operation for ChangeVersion {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         self.change.level()
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let ChangeVersion { name, base, change } = self;
         let index = entry.index;
-        state.level_4.restores.may_deploy(name)?;
+        state.level_4.restores.check_deploy(name)?;
         let Some(workload) = state.workloads.get(name) else {
-            return Err(Refused::UnknownWorkload { name: name.clone() });
+            return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         };
         if workload.activation != *base {
-            return Err(Refused::DeployConflict { name: name.clone(), version: workload.current.version });
+            return Err(ControlRejection::DeployConflict {
+                name: name.clone(),
+                version: workload.current.version,
+            });
         }
         match change {
-            VersionChange::Canary { spec, .. } => state.may_claim_hosts(name, spec)?,
+            VersionChange::Canary { spec, .. } => state.check_hosts_available(name, spec)?,
             VersionChange::Promote => {
                 if let Some(canary) = &workload.canary {
-                    state.may_claim_hosts(name, &canary.tried.spec)?;
+                    state.check_hosts_available(name, &canary.tried.spec)?;
                 }
             }
             VersionChange::RollBack { to } => {
                 if let Ok(target) = workload.rollback_target(name, *to) {
-                    state.may_place_keys(name, &target.spec, entry.movable_since)?;
-                    state.may_claim_hosts(name, &target.spec)?;
+                    state.check_key_placement(name, &target.spec, entry.movable_since)?;
+                    state.check_hosts_available(name, &target.spec)?;
                 }
             }
         }
         let Some(workload) = state.workloads.get_mut(name) else {
-            return Err(Refused::UnknownWorkload { name: name.clone() });
+            return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         };
         let changed = match change {
             VersionChange::Canary { spec, share } => {
                 let shards = canary::choose(state.shards.committed(), *share, name, workload.newest + 1);
-                workload.begin_canary(name, index, (**spec).clone(), (*share, shards))
+                workload.start_canary(name, index, (**spec).clone(), (*share, shards))
             }
             VersionChange::Promote => workload.promote(name, index),
             VersionChange::RollBack { to } => workload.roll_back(name, index, *to),
         };
-        let version = changed.map_err(|refused| Refused::Version { reason: refused.to_string() })?;
+        let version =
+            changed.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?;
         state.level_5.movable.remove(name);
         let name = name.clone();
-        state.tell(
+        state.record_event(
             index,
             match change {
                 VersionChange::Canary { spec, share } => {
@@ -74,7 +80,7 @@ impl Operation for ChangeVersion {
                 VersionChange::RollBack { .. } => Event::RolledBack { name, version },
             },
         );
-        Ok(Outcome::Deployed { version })
+        Ok(ControlOutcome::Deployed { version })
     }
 
     fn workload(&self) -> Option<&str> {
@@ -85,16 +91,16 @@ impl Operation for ChangeVersion {
         true
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         let name = &self.name;
         match &self.change {
             VersionChange::Canary { spec, share } => {
                 Some((format!("deploy a canary of {name} on {share} of the shards"), Some(spec.component)))
             }
-            VersionChange::Promote => said(format!("promote the canary of {name}")),
-            VersionChange::RollBack { to: None } => said(format!("roll {name} back")),
+            VersionChange::Promote => plain_summary(format!("promote the canary of {name}")),
+            VersionChange::RollBack { to: None } => plain_summary(format!("roll {name} back")),
             VersionChange::RollBack { to: Some(version) } => {
-                said(format!("roll {name} back to version {version}"))
+                plain_summary(format!("roll {name} back to version {version}"))
             }
         }
     }
@@ -109,10 +115,10 @@ mod tests {
     use crate::command::ControlCommand;
     use crate::operations::*;
 
-    fn founded() -> Option<ControlState> {
+    fn bootstrapped() -> Option<ControlState> {
         let mut state = None;
-        let found = ControlCommand::Found(Box::new(Founding::example()));
-        ControlState::apply(&mut state, 1, Term(1), found).0.unwrap();
+        let bootstrap = ControlCommand::Found(Box::new(BootstrapConfig::example()));
+        ControlState::apply(&mut state, 1, Term(1), bootstrap).0.unwrap();
         state
     }
 
@@ -121,10 +127,10 @@ mod tests {
     }
 
     #[test]
-    fn a_deploy_and_a_rollback_are_told_with_their_versions() {
-        let mut state = founded();
+    fn deploy_and_rollback_emit_events() {
+        let mut state = bootstrapped();
         let component = Digest([3; 32]);
-        let spec = shardloom_protocol::workload::WorkloadSpec::of(component);
+        let spec = shardloom_protocol::workload::WorkloadSpec::new(component);
         let deploy = |replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec: spec.clone(), replaces })
         };
@@ -134,8 +140,8 @@ mod tests {
         let (name, change) = ("w".to_owned(), VersionChange::RollBack { to: None });
         let back = ControlCommand::ChangeVersion(ChangeVersion { name: name.clone(), base: 4, change });
         ControlState::apply(&mut state, 5, Term(1), back).0.unwrap();
-        let told = |version| Event::Deployed { name: "w".into(), version, component };
+        let deployed = |version| Event::Deployed { name: "w".into(), version, component };
         let back = Event::RolledBack { name, version: 1 };
-        assert_eq!(events(&state, 1), [(2, told(1)), (4, told(2)), (5, back)]);
+        assert_eq!(events(&state, 1), [(2, deployed(1)), (4, deployed(2)), (5, back)]);
     }
 }

@@ -1,4 +1,4 @@
-//! What was proposed for some shards takes effect (rule 3).
+//! Commits the proposed change of some shards (rule 3).
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -7,62 +7,66 @@ use shardloom_sharding::ids::{Epoch, NodeId, ShardId, Term};
 use shardloom_sharding::map::ShardMap;
 use shardloom_sharding::protocol::control::Assignment;
 
-use crate::events::{Event, Moved, ranges};
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::events::{Event, ShardMove, ranges};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
-    /// The proposal.
+    /// The epoch of the proposal.
     pub epoch: Epoch,
-    /// The term in which this was decided; void in another.
+    /// The term in which this was decided. The entry has no effect in any other term.
     pub term: Term,
-    /// The shards.
     pub shards: Vec<ShardId>,
 }
 
 impl Operation for Commit {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let Commit { epoch, term: decided_in, shards } = self;
         let committed = |shard: &ShardId| (*shard, state.shards.row(*shard).committed);
         let before: BTreeMap<ShardId, Assignment> = shards.iter().map(committed).collect();
         entry.changed = state.shards.apply_commit(entry.term, *decided_in, *epoch, shards);
         for shard in &entry.changed {
             let after = state.shards.row(*shard).committed;
-            state.history.committed(entry.index, *shard, &before[shard], &after);
+            state.history.record_commit(entry.index, *shard, &before[shard], &after);
         }
-        if let Some(moved) = moved(*epoch, &before, state.shards.committed(), &entry.changed) {
-            state.tell(entry.index, moved);
+        if let Some(moved) = shards_moved_event(*epoch, &before, state.shards.committed(), &entry.changed) {
+            state.record_event(entry.index, moved);
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         None
     }
 }
 
-/// Who owns the shards that a commit has changed, and who did; nothing if it has changed none.
-fn moved(
+/// Returns the event that lists the old and new owners of the changed shards, or `None` if no shard changed.
+fn shards_moved_event(
     epoch: Epoch,
     before: &BTreeMap<ShardId, Assignment>,
     after: &ShardMap,
     changed: &[ShardId],
 ) -> Option<Event> {
-    let mut ways: BTreeMap<(Option<NodeId>, Option<NodeId>), Vec<ShardId>> = BTreeMap::new();
+    let mut by_owners: BTreeMap<(Option<NodeId>, Option<NodeId>), Vec<ShardId>> = BTreeMap::new();
     for shard in changed {
         let from = before.get(shard).and_then(|before| before.owner);
-        ways.entry((from, after.owner(*shard))).or_default().push(*shard);
+        by_owners.entry((from, after.owner(*shard))).or_default().push(*shard);
     }
-    let moves: Vec<Moved> =
-        ways.into_iter().map(|((from, to), shards)| Moved { from, to, shards: ranges(shards) }).collect();
+    let moves: Vec<ShardMove> = by_owners
+        .into_iter()
+        .map(|((from, to), shards)| ShardMove { from, to, shards: ranges(shards) })
+        .collect();
     (!moves.is_empty()).then_some(Event::ShardsMoved { epoch, moves })
 }
 
@@ -77,10 +81,10 @@ mod tests {
     use crate::events::ShardRange;
     use crate::operations::*;
 
-    fn founded() -> Option<ControlState> {
+    fn bootstrapped() -> Option<ControlState> {
         let mut state = None;
-        let found = ControlCommand::Found(Box::new(Founding::example()));
-        ControlState::apply(&mut state, 1, Term(1), found).0.unwrap();
+        let bootstrap = ControlCommand::Found(Box::new(BootstrapConfig::example()));
+        ControlState::apply(&mut state, 1, Term(1), bootstrap).0.unwrap();
         state
     }
 
@@ -104,8 +108,8 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_shards_is_told_when_it_is_proposed_and_by_whose_it_was_when_it_is_committed() {
-        let mut state = founded();
+    fn propose_and_commit_emit_events() {
+        let mut state = bootstrapped();
         let mut apply = |index, command| ControlState::apply(&mut state, index, Term(1), command).0.unwrap();
         apply(2, propose(&[0, 1, 3], 0, 1));
         apply(
@@ -117,11 +121,11 @@ mod tests {
             }),
         );
         apply(4, propose(&[3], 2, 2));
-        // Void: decided in another term. Nothing has happened.
+        // Decided in another term, so it has no effect.
         apply(5, ControlCommand::Commit(Commit { epoch: Epoch(4), term: Term(9), shards: vec![ShardId(3)] }));
         apply(6, ControlCommand::Commit(Commit { epoch: Epoch(4), term: Term(1), shards: vec![ShardId(3)] }));
         let range = |first, last| ShardRange { first: ShardId(first), last: ShardId(last) };
-        let moved = |from: Option<u64>, to: u64, shards| Moved {
+        let moved = |from: Option<u64>, to: u64, shards| ShardMove {
             from: from.map(NodeId),
             to: Some(NodeId(to)),
             shards,

@@ -1,43 +1,44 @@
-//! A token of the API is made.
+//! Creates an API token.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
 use crate::access::TokenRole;
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateAccessToken {
-    /// Its name.
     pub name: String,
-    /// What its holder may do.
     pub role: TokenRole,
-    /// Digest of its secret.
+    /// The digest of the token's secret.
     pub digest: Digest,
 }
 
 impl Operation for CreateAccessToken {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         self.role.level()
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let CreateAccessToken { name, role, digest } = self.clone();
         state.access.create(name.clone(), role, digest, entry.index)?;
-        state.tell(entry.index, Event::TokenCreated { name, role });
-        Ok(Outcome::Done)
+        state.record_event(entry.index, Event::TokenCreated { name, role });
+        Ok(ControlOutcome::Done)
     }
 
     fn changes_access(&self) -> bool {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("create the token {}, of a {}", self.name, self.role))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!("create the token {}, of a {}", self.name, self.role))
     }
 }

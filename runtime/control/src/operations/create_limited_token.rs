@@ -1,46 +1,51 @@
-//! A token of the API is made that is for some workloads, or has an end.
+//! Creates an API token that is restricted to some workloads, or that expires.
 
 use serde::{Deserialize, Serialize};
 
 use super::CreateAccessToken;
 use crate::access::AccessError;
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 use crate::token_limits::{TOKEN_WORKLOADS_MAX, TokenLimits};
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateLimitedToken {
-    /// The token, as it is without limits.
+    /// The token without its limits.
     pub token: CreateAccessToken,
-    /// Its limits.
     pub limits: TokenLimits,
 }
 
 impl Operation for CreateLimitedToken {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         self.limits.level().max(self.token.level())
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let CreateLimitedToken { token: CreateAccessToken { name, role, digest }, limits } = self.clone();
         if limits.workloads.len() > TOKEN_WORKLOADS_MAX {
             return Err(AccessError::TooManyWorkloads.into());
         }
         state.access.create(name.clone(), role, digest, entry.index)?;
-        state.access.limit([(name.clone(), limits)].into());
-        state.tell(entry.index, Event::TokenCreated { name, role });
-        Ok(Outcome::Done)
+        state.access.set_limits([(name.clone(), limits)].into());
+        state.record_event(entry.index, Event::TokenCreated { name, role });
+        Ok(ControlOutcome::Done)
     }
 
     fn changes_access(&self) -> bool {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("create the token {}, of a {}{}", self.token.name, self.token.role, self.limits))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!(
+            "create the token {}, of a {}{}",
+            self.token.name, self.token.role, self.limits
+        ))
     }
 }

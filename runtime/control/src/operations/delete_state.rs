@@ -1,28 +1,31 @@
-//! A workload is taken away, if it is deployed, and its state belongs to nobody from this entry on.
+//! Undeploys a workload, if it is deployed, and deletes its state as of this entry.
 
 use serde::{Deserialize, Serialize};
 
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteState {
-    /// Its name.
+    /// The workload.
     pub name: String,
 }
 
 impl Operation for DeleteState {
-    fn level(&self) -> Level {
-        Level(3)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(3)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
-        state.level_4.restores.may_delete(&self.name)?;
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        state.level_4.restores.check_delete(&self.name)?;
         state.delete_state(entry.index, &self.name);
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
     fn workload(&self) -> Option<&str> {
@@ -33,7 +36,7 @@ impl Operation for DeleteState {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("undeploy {0}, and delete the state of {0}", self.name))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!("undeploy {0}, and delete the state of {0}", self.name))
     }
 }

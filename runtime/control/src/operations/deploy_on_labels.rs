@@ -1,33 +1,35 @@
-//! A workload is deployed or replaced, and shards are owned only by nodes with these labels, while there are any.
+//! Deploys or replaces a workload. While the workload requires labels, only nodes that have them may own
+//! shards.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::workload::WorkloadSpec;
 
 use crate::exclusions::Labels;
-use crate::level::{self, Level};
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::level::{self, FormatLevel};
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployOnLabels {
-    /// Its name.
     pub name: String,
-    /// What runs from this entry on.
     pub spec: Box<WorkloadSpec>,
     /// As for [`DeployWorkload`](super::DeployWorkload).
     pub replaces: u64,
-    /// The labels.
+    /// The labels that shard owners must have.
     pub labels: Labels,
 }
 
 impl Operation for DeployOnLabels {
-    fn level(&self) -> Level {
-        level::of_spec(&self.spec).max(Level(2))
+    fn level(&self) -> FormatLevel {
+        level::required_by_spec(&self.spec).max(FormatLevel(2))
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.deploy(entry, &self.name, &self.spec, self.replaces, self.labels.clone())
     }
 
@@ -39,7 +41,7 @@ impl Operation for DeployOnLabels {
         true
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let what = format!("deploy {} with required labels {}", self.name, labels.join(", "));
         Some((what, Some(self.spec.component)))

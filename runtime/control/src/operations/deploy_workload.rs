@@ -1,31 +1,33 @@
-//! A workload is deployed or replaced.
+//! Deploys or replaces a workload.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::workload::WorkloadSpec;
 
 use crate::exclusions::Labels;
-use crate::level::{self, Level};
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::level::{self, FormatLevel};
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployWorkload {
-    /// Its name.
     pub name: String,
-    /// What runs from this entry on.
     pub spec: WorkloadSpec,
-    /// The activation that the deploy goes by; 0 where nothing of the name is deployed. Another one: conflict.
+    /// The activation that the deploy is based on, or 0 if the workload is not deployed. Any other activation
+    /// is a conflict.
     pub replaces: u64,
 }
 
 impl Operation for DeployWorkload {
-    fn level(&self) -> Level {
-        level::of_spec(&self.spec)
+    fn level(&self) -> FormatLevel {
+        level::required_by_spec(&self.spec)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.deploy(entry, &self.name, &self.spec, self.replaces, Labels::new())
     }
 
@@ -37,8 +39,8 @@ impl Operation for DeployWorkload {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        let over = if self.replaces == 0 { "" } else { ", replacing the previous version" };
-        Some((format!("deploy {}{over}", self.name), Some(self.spec.component)))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        let suffix = if self.replaces == 0 { "" } else { ", replacing the previous version" };
+        Some((format!("deploy {}{suffix}", self.name), Some(self.spec.component)))
     }
 }

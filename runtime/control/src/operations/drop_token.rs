@@ -1,31 +1,34 @@
-//! A join token has expired.
+//! Deletes an expired join token.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DropToken {
-    /// Digest of its secret.
+    /// The digest of the token's secret.
     pub token: Digest,
 }
 
 impl Operation for DropToken {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, _entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        _entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.tokens.remove(&self.token);
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
-        said("delete an expired join token")
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary("delete an expired join token")
     }
 }

@@ -1,34 +1,38 @@
-//! Takes a node in, and keeps by what it came; the same node may ask again. Uses up the token.
+//! Adds a node and consumes its join token. The node's credentials are recorded, so that it can retry.
 
-use super::add_member::{joined, joins};
-use crate::level::Level;
-use crate::member::Joining;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use super::add_member::{describe_join, join_event};
+use crate::level::FormatLevel;
+use crate::member::JoinMember;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-impl Operation for Joining {
-    fn level(&self) -> Level {
-        Level(4)
+impl Operation for JoinMember {
+    fn level(&self) -> FormatLevel {
+        FormatLevel(4)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
-        let Joining { member, by } = self;
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let JoinMember { member, by } = self;
         let node = member.node;
         if state.members.contains_key(&node) && state.has_joined(node, by) {
-            // It has lost the answer. Nobody else need hear of it.
-            state.check_no_switch()?;
+            // A retry after a lost reply, so no event is needed.
+            state.check_not_switching_certificates()?;
             state.update_member(member.clone())?;
             state.tokens.remove(&by.token);
-            return Ok(Outcome::Done);
+            return Ok(ControlOutcome::Done);
         }
         state.add_member(member.clone(), by.token)?;
         state.level_4.joined.insert(node, *by);
-        state.tell(entry.index, joined(member));
-        Ok(Outcome::Done)
+        state.record_event(entry.index, join_event(member));
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
-        said(joins(&self.member))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(describe_join(&self.member))
     }
 }

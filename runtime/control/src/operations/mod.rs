@@ -1,10 +1,11 @@
-//! What the control log can be told to do: one file for each operation.
+//! The operations of the control log, one per file.
 //!
-//! A file has the operation's data, its level of formats, its checks and its effect, its event, and what the audit says of
-//! it. To add one, write its file, and give it a variant at the end of [`ControlCommand`](crate::ControlCommand).
+//! Each file has the operation's data, format level, validation, effect, event and audit summary. To add an
+//! operation, write its file and add a variant at the end of [`ControlCommand`](crate::ControlCommand).
 
 mod add_member;
 mod admin_step;
+mod bootstrap;
 mod bound_leases;
 mod change_secrets;
 mod change_version;
@@ -18,7 +19,6 @@ mod deploy_on_labels;
 mod deploy_workload;
 mod drop_token;
 mod end_token;
-mod found;
 mod join;
 mod note;
 mod propose;
@@ -34,18 +34,18 @@ mod retain_for_backup;
 mod retain_messages;
 mod revoke_access_token;
 mod rotate_certificates;
+mod set_member_status;
 mod set_movable;
 mod set_paused;
 mod set_reachable;
 mod set_settings;
-mod set_standing;
 mod set_weigher;
 mod set_weights;
 mod unset_weigher;
 mod update_member;
 mod weigher_failed;
 
-pub use crate::founding::Founding;
+pub use crate::bootstrap::BootstrapConfig;
 pub use add_member::AddMember;
 pub use admin_step::{AdminStep, FirstStep, StartConversion};
 pub use bound_leases::BoundLeases;
@@ -72,11 +72,11 @@ pub use repair_shards::RepairShards;
 pub use retain_for_backup::RetainForBackup;
 pub use retain_messages::RetainMessages;
 pub use revoke_access_token::RevokeAccessToken;
+pub use set_member_status::SetMemberStatus;
 pub use set_movable::SetMovable;
 pub use set_paused::SetPaused;
 pub use set_reachable::SetReachable;
 pub use set_settings::SetSettings;
-pub use set_standing::SetStanding;
 pub use set_weigher::SetWeigher;
 pub use set_weights::SetWeights;
 pub(crate) use unset_weigher::UnsetWeigher;

@@ -1,37 +1,40 @@
-//! Something was done, or refused, that is no entry of its own: it is only recorded.
+//! Records an action or a rejection that has no entry of its own. It changes only the audit log.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// What, for people.
+    /// A human-readable description.
     pub what: String,
-    /// The component or backup that it was about.
+    /// The component or backup that the action refers to.
     pub digest: Option<Digest>,
-    /// Why it was refused, if it was.
+    /// The reason, if the action was rejected.
     pub refused: Option<String>,
 }
 
 impl Operation for Note {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, _state: &mut ControlState, _entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        _state: &mut ControlState,
+        _entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         match &self.refused {
-            None => Ok(Outcome::Done),
-            Some(reason) => Err(Refused::Noted { reason: reason.clone() }),
+            None => Ok(ControlOutcome::Done),
+            Some(reason) => Err(ControlRejection::Noted { reason: reason.clone() }),
         }
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         Some((self.what.clone(), self.digest))
     }
 }

@@ -1,4 +1,5 @@
-//! The leader proposes who owns and keeps shards; the index of this entry is their epoch (rule 1).
+//! The leader's proposal of new owners and replicas for shards. The index of this entry is their epoch (rule
+//! 1).
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -7,39 +8,43 @@ use bytes::Bytes;
 use shardloom_sharding::ids::{Epoch, NodeId};
 
 use crate::events::{Event, ranges};
-use crate::history::Absence;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::history::AbsenceReason;
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Propose {
-    /// `sharding::map_codec::encode_changes`.
+    /// Encoded with `sharding::map_codec::encode_changes`.
     pub changes: Bytes,
-    /// On whom the leader did not count when it planned: for `why`, it decides nothing.
-    pub absent: BTreeMap<NodeId, Absence>,
+    /// The nodes that the leader treated as unavailable when it planned. Used only to explain the change in
+    /// `why`.
+    pub absent: BTreeMap<NodeId, AbsenceReason>,
 }
 
 impl Operation for Propose {
-    fn level(&self) -> Level {
-        self.absent.values().map(|absence| absence.level()).max().unwrap_or(Level(1))
+    fn level(&self) -> FormatLevel {
+        self.absent.values().map(|absence| absence.level()).max().unwrap_or(FormatLevel(1))
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
-        let mut changes = state.changes_to_members(&self.changes)?;
-        state.spare_the_drained(&mut changes);
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let mut changes = state.decode_valid_changes(&self.changes)?;
+        state.drop_changes_to_drained(&mut changes);
         entry.changed = state.shards.apply_propose(entry.index, &changes);
-        state.give_reasons(&entry.changed, &self.absent, false);
+        state.record_change_reasons(&entry.changed, &self.absent, false);
         let shards = ranges(entry.changed.iter().copied());
         if !shards.is_empty() {
-            state.tell(entry.index, Event::ShardsProposed { epoch: Epoch(entry.index), shards });
+            state.record_event(entry.index, Event::ShardsProposed { epoch: Epoch(entry.index), shards });
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         None
     }
 }

@@ -1,37 +1,39 @@
-//! A node is to own no shards until it is released.
+//! Prevents a node from owning shards until it is released.
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantine {
-    /// Which.
     pub node: NodeId,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason: String,
 }
 
 impl Operation for Quarantine {
-    fn level(&self) -> Level {
-        Level(2)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(2)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let Quarantine { node, reason } = self.clone();
         state.member_mut(node)?;
-        state.later.exclusions.begin(entry.index, node, reason.clone(), &state.members)?;
-        state.tell(entry.index, Event::NodeQuarantined { node, reason });
-        Ok(Outcome::Done)
+        state.later.exclusions.start_quarantine(entry.index, node, reason.clone(), &state.members)?;
+        state.record_event(entry.index, Event::NodeQuarantined { node, reason });
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("quarantine node {}: {}", self.node, self.reason))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!("quarantine node {}: {}", self.node, self.reason))
     }
 }

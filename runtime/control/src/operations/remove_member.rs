@@ -1,44 +1,50 @@
-//! An operator removes a node, for good.
+//! Removes a node permanently, at an operator's request.
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::member::MemberStanding;
-use crate::members::MEMBERS_CHECKED;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::member::MembershipState;
+use crate::members::MEMBER_CHECKS_SINCE;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveMember {
-    /// Which.
     pub node: NodeId,
-    /// Also where shards lose their last live replica.
+    /// Whether to proceed even if shards lose their last live replica.
     pub force: bool,
 }
 
 impl Operation for RemoveMember {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let RemoveMember { node, force } = *self;
         let standing = state.member_mut(node)?.standing;
-        let checked = state.level() >= MEMBERS_CHECKED;
-        if checked && standing != MemberStanding::Pending {
-            state.check_others_go_on(node)?;
+        let checked = state.level() >= MEMBER_CHECKS_SINCE;
+        if checked && standing != MembershipState::Pending {
+            state.check_other_active_member(node)?;
         }
-        let shards = if checked { state.shards_kept_or_coming(node) } else { state.shards_kept_by(node) };
+        let shards = if checked {
+            state.committed_or_pending_replica_count(node)
+        } else {
+            state.committed_replica_count(node)
+        };
         if shards > 0 && !force {
-            return Err(Refused::HoldsData { node, shards });
+            return Err(ControlRejection::HoldsData { node, shards });
         }
-        let shards = state.shards_lost_on_the_way_to(node);
+        let shards = state.shards_moving_only_to(node);
         if shards > 0 && checked {
-            return Err(Refused::ShardsComing { node, shards });
+            return Err(ControlRejection::ShardsComing { node, shards });
         }
         state.members.remove(&node);
         state.removed.insert(node);
@@ -46,17 +52,17 @@ impl Operation for RemoveMember {
         state.level_5.unreachable.remove(&node);
         state.level_8.decided.remove(&node);
         state.forget_certificate(node);
-        state.later.exclusions.forget(node);
-        state.tell(entry.index, Event::MemberRemoved { node });
-        Ok(Outcome::Done)
+        state.later.exclusions.remove_member(node);
+        state.record_event(entry.index, Event::MemberRemoved { node });
+        Ok(ControlOutcome::Done)
     }
 
     fn changes_access(&self) -> bool {
         true
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         let by_force = if self.force { " by force, accepting data loss" } else { "" };
-        said(format!("remove node {}{by_force}", self.node))
+        plain_summary(format!("remove node {}{by_force}", self.node))
     }
 }

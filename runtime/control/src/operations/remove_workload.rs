@@ -1,27 +1,29 @@
-//! A workload is taken away; its state stays.
+//! Undeploys a workload, and retains its state.
 
 use serde::{Deserialize, Serialize};
 
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveWorkload {
-    /// Its name.
     pub name: String,
 }
 
 impl Operation for RemoveWorkload {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.undeploy(entry.index, &self.name)?;
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
     fn workload(&self) -> Option<&str> {
@@ -32,7 +34,7 @@ impl Operation for RemoveWorkload {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("undeploy {}", self.name))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!("undeploy {}", self.name))
     }
 }

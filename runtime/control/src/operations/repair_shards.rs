@@ -1,4 +1,5 @@
-//! An operator accepts the loss of data: a proposal for which the committed replicas that it names suffice, however few they are.
+//! Repairs shards after an operator has accepted data loss. This is a proposal for which the committed
+//! replicas that it names are sufficient, however few they are.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -6,45 +7,48 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use shardloom_sharding::ids::Epoch;
 use shardloom_sharding::map_codec::decode_changes;
-use shardloom_sharding::protocol::control::NothingLeft;
+use shardloom_sharding::protocol::control::EmptyShardPolicy;
 
 use crate::events::{Event, ranges};
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairShards {
-    /// `sharding::map_codec::encode_changes`.
+    /// Encoded with `sharding::map_codec::encode_changes`.
     pub changes: Bytes,
-    /// What becomes of shards of which it names no committed replica.
-    pub nothing_left: NothingLeft,
+    /// The policy for shards for which the proposal names no committed replica.
+    pub nothing_left: EmptyShardPolicy,
 }
 
 impl Operation for RepairShards {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
-        let changes = state.changes_to_members(&self.changes)?;
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let changes = state.decode_valid_changes(&self.changes)?;
         entry.changed = state.shards.apply_repair(entry.index, &changes, self.nothing_left);
-        state.give_reasons(&entry.changed, &BTreeMap::new(), true);
+        state.record_change_reasons(&entry.changed, &BTreeMap::new(), true);
         let shards = ranges(entry.changed.iter().copied());
-        state.tell(entry.index, Event::ShardsRepaired { epoch: Epoch(entry.index), shards });
+        state.record_event(entry.index, Event::ShardsRepaired { epoch: Epoch(entry.index), shards });
         tracing::warn!(index = entry.index, nothing_left = ?self.nothing_left, shards = ?entry.changed,
             "repaired shards after an operator accepted data loss");
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         let shards = decode_changes(&self.changes).map_or(0, |changes| changes.len());
-        let begin = match self.nothing_left {
-            NothingLeft::Refuse => "",
-            NothingLeft::BeginEmpty => " and recreating shards with no replicas as empty",
+        let suffix = match self.nothing_left {
+            EmptyShardPolicy::Reject => "",
+            EmptyShardPolicy::StartEmpty => " and recreating shards with no replicas as empty",
         };
-        said(format!("repair {shards} shard(s), accepting data loss{begin}"))
+        plain_summary(format!("repair {shards} shard(s), accepting data loss{suffix}"))
     }
 }

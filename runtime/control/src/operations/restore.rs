@@ -1,48 +1,52 @@
-//! Restores of backups. What a restore brings back is noted name by name, and takes effect all at once at its
-//! end: until then nothing is deployed, so that no call sees half a state.
+//! Restores of backups. A restore records its workloads one by one, and they all take effect together when it
+//! ends. Nothing is deployed until then, so no call sees partial state.
 //!
 //! ```text
 //! Begin --> Name, as often as there are names --> (rows, through the logs of the shards) --> End
 //!   '--> GiveUp, at any time: the state of all these names is deleted
 //! ```
 //!
-//! `BeginPartial` stands for `Begin` and all its names, in a cluster that goes on. It deletes what these names keep. Those of
-//! them that are deployed stay so, without calls: others can still send them messages, which wait for the end.
+//! `BeginPartial` replaces `Begin` and all `Name` steps in a cluster that keeps running. It deletes the state
+//! of the named workloads. Those that are deployed stay deployed but accept no calls. Other workloads can
+//! still send them messages, which wait until the restore ends.
 //!
-//! A restore is named by the index of its first entry. Whoever begins the same backup again goes on with it.
+//! A restore is identified by the index of its first entry. Beginning the same backup again resumes it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::{KeptCanary, KeptName, KeptVersion, KeptWorkload};
+use shardloom_protocol::saved::{SavedCanary, SavedName, SavedVersion, SavedWorkload};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
 
-use crate::admin_operations::{Ending, OperationKind};
+use crate::admin_operations::{EndReason, OperationKind};
 use crate::events::Event;
-use crate::level::{self, Level};
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
-use crate::restores::{Restore, RestoreChange, RestoreRefused};
+use crate::level::{self, FormatLevel};
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::restores::{Restore, RestoreChange, RestoreError};
 use crate::state::ControlState;
-use crate::versions::{Canary, VERSIONS_KEPT, Workload, WorkloadVersion, can_be_canary};
+use crate::versions::{Canary, VERSIONS_RETAINED_MAX, Workload, WorkloadVersion, check_canary};
 use crate::workloads::STATES_PAUSE_SINCE;
 
-/// A step of the restore of a backup.
 impl Operation for RestoreChange {
-    fn level(&self) -> Level {
+    fn level(&self) -> FormatLevel {
         let needs = match self {
-            RestoreChange::Name { kept, .. } => level::of_kept(kept),
+            RestoreChange::Name { kept: saved, .. } => level::required_by_saved(saved),
             RestoreChange::BeginPartial { names, .. } => {
-                names.values().map(level::of_kept).fold(Level(9), Level::max)
+                names.values().map(level::required_by_saved).fold(FormatLevel(9), FormatLevel::max)
             }
-            _ => Level(4),
+            _ => FormatLevel(4),
         };
-        needs.max(Level(4))
+        needs.max(FormatLevel(4))
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         match self {
             RestoreChange::Begin { backup } => state.begin_restore(entry, *backup)?,
             RestoreChange::BeginPartial { backup, names, undeployed_after } => {
@@ -52,18 +56,18 @@ impl Operation for RestoreChange {
                     state.begin_partial_restore(entry.index, *backup, names);
                 }
             }
-            RestoreChange::Name { restore, name, kept } => state.note_name(*restore, name, kept)?,
+            RestoreChange::Name { restore, name, kept: saved } => state.record_name(*restore, name, saved)?,
             RestoreChange::End { restore } => state.end_restore(entry.index, *restore)?,
-            RestoreChange::GiveUp { restore } => state.give_up_restore(entry.index, *restore)?,
+            RestoreChange::GiveUp { restore } => state.abort_restore(entry.index, *restore)?,
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
     fn changes_access(&self) -> bool {
         matches!(self, RestoreChange::End { .. } | RestoreChange::BeginPartial { .. })
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         match self {
             RestoreChange::Begin { backup } => Some(("start restoring a backup".into(), Some(*backup))),
             RestoreChange::BeginPartial { backup, names, .. } => {
@@ -71,113 +75,113 @@ impl Operation for RestoreChange {
                 Some((format!("replace the state of {} from a backup", names.join(", ")), Some(*backup)))
             }
             RestoreChange::Name { .. } => None,
-            RestoreChange::End { .. } => said("finish restoring a backup"),
-            RestoreChange::GiveUp { .. } => said("abort the restore"),
+            RestoreChange::End { .. } => plain_summary("finish restoring a backup"),
+            RestoreChange::GiveUp { .. } => plain_summary("abort the restore"),
         }
     }
 }
 
 impl ControlState {
-    fn begin_restore(&mut self, entry: &Entry, backup: Digest) -> Result<(), Refused> {
+    fn begin_restore(&mut self, entry: &ApplyContext, backup: Digest) -> Result<(), ControlRejection> {
         if self.level_4.restores.is_partial() {
-            return Err(self.another_restore());
+            return Err(self.restore_conflict_error());
         }
         if let Some(name) = self.workloads.keys().next() {
-            return Err(RestoreRefused::Deployed { name: name.clone() }.into());
+            return Err(RestoreError::Deployed { name: name.clone() }.into());
         }
         match &self.level_4.restores.under_way {
             Some(under_way) if under_way.backup == backup => Ok(()),
-            Some(_) => Err(self.another_restore()),
+            Some(_) => Err(self.restore_conflict_error()),
             None => {
                 self.start_operation(entry, OperationKind::Restore { backup, workloads: None })?;
                 self.supersede_backups(entry.index);
-                let begun = Restore { number: entry.index, backup, names: BTreeMap::new() };
-                Arc::make_mut(&mut self.level_4.restores).under_way = Some(begun);
+                let restore = Restore { number: entry.index, backup, names: BTreeMap::new() };
+                Arc::make_mut(&mut self.level_4.restores).under_way = Some(restore);
                 Ok(())
             }
         }
     }
 
-    pub(super) fn give_up_restore(&mut self, index: u64, restore: u64) -> Result<(), Refused> {
-        self.level_4.restores.of(restore)?;
+    pub(super) fn abort_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
+        self.level_4.restores.running(restore)?;
         let secrets = self.level_4.restores.is_partial().then(|| self.level_8.secrets.clone());
-        let given_up = Arc::make_mut(&mut self.level_4.restores).under_way.take();
-        // There was no state when it began, so all that there is has come with it.
-        for name in given_up.into_iter().flat_map(|restore| restore.names.into_keys()) {
+        let aborted = Arc::make_mut(&mut self.level_4.restores).under_way.take();
+        // There was no state when the restore began, so all existing state came from it.
+        for name in aborted.into_iter().flat_map(|restore| restore.names.into_keys()) {
             self.delete_state(index, &name);
         }
-        // They have not come with it, and the next try needs them.
+        // The secrets did not come from the backup, and the next attempt needs them.
         if let Some(secrets) = secrets {
             self.level_8.secrets = secrets;
         }
-        self.end_restore_operation(index, restore, Ending::Aborted);
+        self.end_restore_operation(index, restore, EndReason::Aborted);
         Ok(())
     }
 
-    fn note_name(&mut self, restore: u64, name: &str, kept: &KeptName) -> Result<(), Refused> {
-        self.check_name(name, kept, &self.level_4.restores.of(restore)?.names)?;
+    fn record_name(&mut self, restore: u64, name: &str, saved: &SavedName) -> Result<(), ControlRejection> {
+        self.check_restorable(name, saved, &self.level_4.restores.running(restore)?.names)?;
         if self.level_4.restores.is_partial() {
-            return Err(RestoreRefused::Another.into());
+            return Err(RestoreError::Another.into());
         }
         if let Some(under_way) = &mut Arc::make_mut(&mut self.level_4.restores).under_way {
-            under_way.names.insert(name.to_owned(), kept.clone());
+            under_way.names.insert(name.to_owned(), saved.clone());
         }
         Ok(())
     }
 
-    /// Whether a name could come back beside these others.
-    pub(super) fn check_name(
+    /// Checks that a workload can be restored together with `others`.
+    pub(super) fn check_restorable(
         &self,
         name: &str,
-        kept: &KeptName,
-        others: &BTreeMap<String, KeptName>,
-    ) -> Result<(), Refused> {
-        if let KeptName::Deployed(workload) = kept {
-            if !fits(name, workload, self.founding.shard_count) {
-                return Err(RestoreRefused::Malformed { name: name.to_owned() }.into());
+        saved: &SavedName,
+        others: &BTreeMap<String, SavedName>,
+    ) -> Result<(), ControlRejection> {
+        if let SavedName::Deployed(workload) = saved {
+            if !is_consistent(name, workload, self.founding.shard_count) {
+                return Err(RestoreError::Malformed { name: name.to_owned() }.into());
             }
             if !workload.require_labels.is_empty() {
-                let mut then = self.later.exclusions.clone();
-                for (other, kept) in others {
-                    if let KeptName::Deployed(other_workload) = kept {
-                        then.require(other, other_workload.require_labels.clone());
+                let mut exclusions = self.later.exclusions.clone();
+                for (other, saved) in others {
+                    if let SavedName::Deployed(other_workload) = saved {
+                        exclusions.set_required_labels(other, other_workload.require_labels.clone());
                     }
                 }
-                then.check(name, &workload.require_labels, &self.members)?;
+                exclusions.check_required_labels(name, &workload.require_labels, &self.members)?;
             }
         }
         Ok(())
     }
 
-    fn end_restore(&mut self, index: u64, restore: u64) -> Result<(), Refused> {
+    fn end_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
         if self.level_4.restores.ended.is_some_and(|(ended, _)| ended == restore)
             || self.level_4.restores.partial.ended == restore && restore > 0
         {
             return Ok(());
         }
-        let Restore { backup, names, .. } = self.level_4.restores.of(restore)?.clone();
+        let Restore { backup, names, .. } = self.level_4.restores.running(restore)?.clone();
         if self.level() >= STATES_PAUSE_SINCE {
             self.level_6.paused.extend(names.keys().cloned());
         }
         let mut workloads = Vec::new();
-        for (name, kept) in names {
-            let kept = self.with_what_runs(&name, kept);
+        for (name, saved) in names {
+            let saved = self.with_deployed_versions(&name, saved);
             if self.workloads.contains_key(&name) {
                 self.undeploy(index, &name)?;
-                self.forget_left(&name);
+                self.clear_undeployed_placement(&name);
             }
             let newest = self.retired.get(&name).copied().unwrap_or(0);
-            let scope = kept.scope_left();
-            match kept {
-                KeptName::Deployed(kept) => {
-                    let labels = kept.require_labels.clone();
-                    let Some(mut workload) = begin_again(index, kept) else {
-                        return Err(RestoreRefused::Malformed { name }.into());
+            let scope = saved.remaining_scope();
+            match saved {
+                SavedName::Deployed(saved) => {
+                    let labels = saved.require_labels.clone();
+                    let Some(mut workload) = workload_from_saved(index, saved) else {
+                        return Err(RestoreError::Malformed { name }.into());
                     };
                     workload.newest = workload.newest.max(newest);
                     workloads.push((name, workload, labels));
                 }
-                KeptName::Undeployed(left) | KeptName::ObjectsLeft(left) => {
+                SavedName::Undeployed(left) | SavedName::ObjectsLeft(left) => {
                     if scope == StateScope::Object {
                         self.level_5.objects_left.insert(name.clone());
                     }
@@ -187,16 +191,17 @@ impl ControlState {
                     }
                     self.retired.insert(name, left.newest.max(newest));
                 }
-                KeptName::Rows => {}
+                SavedName::Rows => {}
             }
         }
         let count = workloads.len() as u32;
         for (name, workload, labels) in workloads {
-            self.later.exclusions.require(&name, labels);
-            self.forget_left(&name);
+            self.later.exclusions.set_required_labels(&name, labels);
+            self.clear_undeployed_placement(&name);
             self.retired.remove(&name);
-            if self.level() >= Level(6) {
-                // Where the backup was made, its timers may go on: a copy must not do again what the original does.
+            if self.level() >= FormatLevel(6) {
+                // The timers may still run in the cluster that was backed up. A copy must not repeat the
+                // original's work.
                 self.level_6.paused.insert(name.clone());
             }
             self.workloads.insert(name, workload);
@@ -207,86 +212,89 @@ impl ControlState {
             false => restores.ended = Some((restore, backup)),
         }
         restores.under_way = None;
-        self.end_restore_operation(index, restore, Ending::Completed);
-        self.tell(index, Event::BackupRestored { backup, workloads: count });
+        self.end_restore_operation(index, restore, EndReason::Completed);
+        self.record_event(index, Event::BackupRestored { backup, workloads: count });
         Ok(())
     }
 }
 
-/// The workload as it was, deployed by this entry; none if a version that runs is missing.
-pub(super) fn begin_again(index: u64, kept: KeptWorkload) -> Option<Workload> {
-    let version = |kept: KeptVersion| {
-        let KeptVersion { version, before, spec } = kept;
+/// Rebuilds a saved workload as if the entry `index` had deployed it. Returns `None` if a running version is
+/// missing.
+pub(super) fn workload_from_saved(index: u64, saved: SavedWorkload) -> Option<Workload> {
+    let version = |saved: SavedVersion| {
+        let SavedVersion { version, before, spec } = saved;
         (version, Arc::new(WorkloadVersion { version, deployed: index, before, spec }))
     };
-    let mut others: BTreeMap<u64, Arc<WorkloadVersion>> = kept.versions.into_iter().map(version).collect();
-    let current = others.remove(&kept.current)?;
-    let canary = match kept.canary {
+    let mut others: BTreeMap<u64, Arc<WorkloadVersion>> = saved.versions.into_iter().map(version).collect();
+    let current = others.remove(&saved.current)?;
+    let canary = match saved.canary {
         None => None,
-        Some(KeptCanary { version, share, shards }) => {
+        Some(SavedCanary { version, share, shards }) => {
             Some(Canary { tried: others.remove(&version)?, share, shards })
         }
     };
-    Some(Workload { current, since: index, activation: index, newest: kept.newest, canary, others })
+    Some(Workload { current, since: index, activation: index, newest: saved.newest, canary, others })
 }
 
-/// Whether the workload could have stood so in a control log, with so many shards.
-fn fits(name: &str, kept: &KeptWorkload, shard_count: u32) -> bool {
-    let ascending = kept.versions.windows(2).all(|pair| pair[0].version < pair[1].version);
-    let none_newer = kept.versions.last().is_some_and(|last| last.version <= kept.newest);
-    let Some(current) = kept.version(kept.current) else { return false };
-    let canary_fits = kept.canary.as_ref().is_none_or(|canary| {
+/// Returns whether a saved workload could have come from a valid control log with `shard_count` shards.
+fn is_consistent(name: &str, saved: &SavedWorkload, shard_count: u32) -> bool {
+    let ascending = saved.versions.windows(2).all(|pair| pair[0].version < pair[1].version);
+    let none_newer = saved.versions.last().is_some_and(|last| last.version <= saved.newest);
+    let Some(current) = saved.version(saved.current) else { return false };
+    let canary_fits = saved.canary.as_ref().is_none_or(|canary| {
         let on_shards = canary.shards.windows(2).all(|pair| pair[0] < pair[1])
             && canary.shards.last().is_some_and(|last| *last < ShardId(shard_count));
-        let tried = kept.version(canary.version).filter(|tried| tried.version != current.version);
-        on_shards && tried.is_some_and(|tried| can_be_canary(name, &current.spec, &tried.spec).is_ok())
+        let candidate =
+            saved.version(canary.version).filter(|candidate| candidate.version != current.version);
+        on_shards
+            && candidate.is_some_and(|candidate| check_canary(name, &current.spec, &candidate.spec).is_ok())
     });
-    kept.versions.len() <= VERSIONS_KEPT && ascending && none_newer && canary_fits
+    saved.versions.len() <= VERSIONS_RETAINED_MAX && ascending && none_newer && canary_fits
 }
 
 #[cfg(test)]
 mod tests {
-    use shardloom_protocol::kept::LeftName;
+    use shardloom_protocol::saved::UndeployedWorkload;
     use shardloom_protocol::workload::WorkloadSpec;
     use shardloom_sharding::ids::Term;
 
     use super::*;
     use crate::author::Author;
     use crate::command::ControlCommand;
-    use crate::exclusions::LabelsRefused;
+    use crate::exclusions::LabelsError;
     use crate::operations::*;
     use crate::versions::VersionChange;
 
     const BACKUP: Digest = Digest([7; 32]);
 
-    /// A cluster, and the index of its last entry.
-    struct Cluster(Option<ControlState>, u64);
+    /// The control state, and the index of its last entry.
+    struct RestoreFixture(Option<ControlState>, u64);
 
-    impl Cluster {
-        fn new() -> Cluster {
-            let mut cluster = Cluster(None, 0);
-            cluster.apply(ControlCommand::Found(Box::new(Founding::example()))).unwrap();
+    impl RestoreFixture {
+        fn new() -> RestoreFixture {
+            let mut cluster = RestoreFixture(None, 0);
+            cluster.apply(ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
             if let Some(state) = &mut cluster.0 {
-                state.later.level = Level(4);
+                state.later.level = FormatLevel(4);
             }
             cluster
         }
 
-        fn apply(&mut self, command: ControlCommand) -> Result<Outcome, Refused> {
+        fn apply(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRejection> {
             self.1 += 1;
             ControlState::apply(&mut self.0, self.1, Term(1), command.by(Author::Token("ci".into()))).0
         }
 
-        fn restore(&mut self, change: RestoreChange) -> Result<Outcome, Refused> {
+        fn restore(&mut self, change: RestoreChange) -> Result<ControlOutcome, ControlRejection> {
             self.apply(ControlCommand::Restore(Box::new(change)))
         }
 
-        /// Notes all names of another cluster.
-        fn note(&mut self, names: BTreeMap<String, KeptName>) -> u64 {
+        /// Begins a restore, and records all workloads of another cluster.
+        fn begin_with_names(&mut self, names: BTreeMap<String, SavedName>) -> u64 {
             self.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
             let restore = self.state().level_4.restores.under_way.as_ref().unwrap().number;
-            for (name, kept) in names {
-                self.restore(RestoreChange::Name { restore, name, kept }).unwrap();
+            for (name, saved) in names {
+                self.restore(RestoreChange::Name { restore, name, kept: saved }).unwrap();
             }
             restore
         }
@@ -296,7 +304,7 @@ mod tests {
             name: &str,
             component: u8,
             function: Option<Digest>,
-        ) -> Result<Outcome, Refused> {
+        ) -> Result<ControlOutcome, ControlRejection> {
             let replaces = self.state().workloads.get(name).map_or(0, |workload| workload.activation);
             let spec = spec(component, function);
             self.apply(ControlCommand::DeployWorkload(DeployWorkload { name: name.into(), spec, replaces }))
@@ -308,12 +316,13 @@ mod tests {
     }
 
     fn spec(component: u8, shard_function: Option<Digest>) -> WorkloadSpec {
-        WorkloadSpec { shard_function, ..WorkloadSpec::of(Digest([component; 32])) }
+        WorkloadSpec { shard_function, ..WorkloadSpec::new(Digest([component; 32])) }
     }
 
-    /// With a workload of three versions, the last a canary, and one that was undeployed.
-    fn original() -> Cluster {
-        let mut cluster = Cluster::new();
+    /// Returns a cluster with one undeployed workload, and one workload with three versions, the last of
+    /// which is a canary.
+    fn original() -> RestoreFixture {
+        let mut cluster = RestoreFixture::new();
         cluster.deploy("w", 1, None).unwrap();
         cluster.deploy("w", 2, None).unwrap();
         let change = VersionChange::Canary { spec: Box::new(spec(3, None)), share: "50%".parse().unwrap() };
@@ -326,41 +335,41 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_known_of_names_comes_back_with_one_entry_and_is_the_same() {
-        let names = original().state().kept_names();
-        let mut cluster = Cluster::new();
-        let restore = cluster.note(names.clone());
+    fn restore_recreates_workloads_atomically() {
+        let names = original().state().saved_names();
+        let mut cluster = RestoreFixture::new();
+        let restore = cluster.begin_with_names(names.clone());
         assert!(cluster.state().workloads.is_empty() && cluster.state().left_by.is_empty());
         cluster.restore(RestoreChange::End { restore }).unwrap();
         let state = cluster.state();
-        assert_eq!(state.kept_names(), names);
+        assert_eq!(state.saved_names(), names);
         let workload = &state.workloads["w"];
         assert_eq!((workload.activation, workload.current.version), (cluster.1, 2));
         assert_eq!(workload.canary.as_ref().map(|canary| canary.tried.version), Some(3));
-        let told = state.events.after(cluster.1 - 1, 9).events;
-        assert_eq!(told, [(cluster.1, Event::BackupRestored { backup: BACKUP, workloads: 1 })]);
-        // Who has lost the answer asks again; a deploy counts on where the backup was.
+        let events = state.events.after(cluster.1 - 1, 9).events;
+        assert_eq!(events, [(cluster.1, Event::BackupRestored { backup: BACKUP, workloads: 1 })]);
+        // A client that lost the reply retries. A deploy continues the version numbers of the backup.
         cluster.restore(RestoreChange::End { restore }).unwrap();
-        assert_eq!(cluster.deploy("gone", 4, None), Ok(Outcome::Deployed { version: 2 }));
+        assert_eq!(cluster.deploy("gone", 4, None), Ok(ControlOutcome::Deployed { version: 2 }));
     }
 
-    /// One with four versions of `w`, and `other`.
-    fn of_two() -> Cluster {
-        let mut cluster = Cluster::new();
-        cluster.0.as_mut().unwrap().later.level = Level(9);
+    /// Returns a cluster with four versions of `w`, and the workload `other`.
+    fn two_workloads() -> RestoreFixture {
+        let mut cluster = RestoreFixture::new();
+        cluster.0.as_mut().unwrap().later.level = FormatLevel(9);
         for (name, component) in [("w", 5), ("w", 6), ("w", 7), ("w", 8), ("other", 9)] {
             cluster.deploy(name, component, None).unwrap();
         }
         cluster
     }
 
-    fn of_w(kept: KeptName, undeployed_after: Option<u64>) -> RestoreChange {
-        RestoreChange::BeginPartial { backup: BACKUP, names: [("w".into(), kept)].into(), undeployed_after }
+    fn begin_restore_of_w(saved: SavedName, undeployed_after: Option<u64>) -> RestoreChange {
+        RestoreChange::BeginPartial { backup: BACKUP, names: [("w".into(), saved)].into(), undeployed_after }
     }
 
-    /// The same, once a restore of `w` alone has begun.
-    fn partial(kept: KeptName) -> (Cluster, u64) {
-        let (mut cluster, begin) = (of_two(), of_w(kept, None));
+    /// Returns the same cluster after a restore of only `w` has begun.
+    fn partial(saved: SavedName) -> (RestoreFixture, u64) {
+        let (mut cluster, begin) = (two_workloads(), begin_restore_of_w(saved, None));
         cluster.restore(begin.clone()).unwrap();
         let restore = cluster.1;
         cluster.restore(begin).unwrap();
@@ -374,9 +383,9 @@ mod tests {
     }
 
     #[test]
-    fn one_name_comes_back_while_others_go_on() {
-        let (mut cluster, restore) = partial(original().state().kept_names().remove("w").unwrap());
-        let waits = Err(Refused::Restore(RestoreRefused::UnderWay));
+    fn partial_restore_leaves_others_running() {
+        let (mut cluster, restore) = partial(original().state().saved_names().remove("w").unwrap());
+        let waits = Err(ControlRejection::Restore(RestoreError::UnderWay));
         assert_eq!(cluster.deploy("w", 1, None), waits);
         assert_eq!(
             cluster.apply(ControlCommand::SetPaused(SetPaused { name: "w".into(), paused: false })),
@@ -384,79 +393,80 @@ mod tests {
         );
         cluster.deploy("other", 1, None).unwrap();
         let whole = cluster.restore(RestoreChange::Begin { backup: BACKUP });
-        assert_eq!(whole, Err(Refused::Restore(RestoreRefused::Another)));
+        assert_eq!(whole, Err(ControlRejection::Restore(RestoreError::Another)));
         for _ in 0..2 {
             cluster.restore(RestoreChange::End { restore }).unwrap();
         }
         let state = cluster.state();
         assert_eq!((state.workloads["w"].current.version, state.workloads["w"].newest), (2, 4));
         assert_eq!(state.level_6.paused, ["w".to_owned()].into());
-        let last = ["w", "other"].map(|name| state.level_4.restores.last_of(name));
+        let last = ["w", "other"].map(|name| state.level_4.restores.last_for_workload(name));
         assert_eq!(last, [Some((restore, BACKUP)), None]);
     }
 
     #[test]
-    fn what_is_deployed_goes_on_over_a_state_alone_if_it_finds_it() {
-        let left =
-            |shard_function| KeptName::Undeployed(LeftName { newest: 1, shard_function, key_from: None });
+    fn state_only_restore_requires_same_placement() {
+        let left = |shard_function| {
+            SavedName::Undeployed(UndeployedWorkload { newest: 1, shard_function, key_from: None })
+        };
         let (mut cluster, restore) = partial(left(None));
         cluster.restore(RestoreChange::End { restore }).unwrap();
         assert_eq!(cluster.state().workloads["w"].current.version, 4);
-        let refused = of_two().restore(of_w(left(Some(Digest([3; 32]))), None));
-        assert_eq!(refused, Err(RestoreRefused::Elsewhere { name: "w".into() }.into()));
+        let rejection = two_workloads().restore(begin_restore_of_w(left(Some(Digest([3; 32]))), None));
+        assert_eq!(rejection, Err(RestoreError::Elsewhere { name: "w".into() }.into()));
     }
 
     #[test]
-    fn a_state_that_may_have_changed_since_its_undeploy_is_not_replaced() {
-        let mut cluster = of_two();
-        let since = Err(RestoreRefused::DeployedSince { name: "w".into() }.into());
-        assert_eq!(cluster.restore(of_w(KeptName::Rows, Some(4))), since);
+    fn restore_rejected_after_redeploy() {
+        let mut cluster = two_workloads();
+        let since = Err(RestoreError::DeployedSince { name: "w".into() }.into());
+        assert_eq!(cluster.restore(begin_restore_of_w(SavedName::Rows, Some(4))), since);
         cluster.0.as_mut().unwrap().undeploy(cluster.1, "w").unwrap();
-        assert_eq!(cluster.restore(of_w(KeptName::Rows, Some(3))), since);
-        cluster.restore(of_w(KeptName::Rows, Some(4))).unwrap();
+        assert_eq!(cluster.restore(begin_restore_of_w(SavedName::Rows, Some(3))), since);
+        cluster.restore(begin_restore_of_w(SavedName::Rows, Some(4))).unwrap();
     }
 
     #[test]
-    fn nothing_is_deployed_while_a_backup_is_restored() {
-        let mut cluster = Cluster::new();
-        let restore = cluster.note(original().state().kept_names());
-        let refused = cluster.deploy("x", 1, None);
-        assert_eq!(refused, Err(Refused::Restore(RestoreRefused::UnderWay)));
+    fn restore_blocks_deploys() {
+        let mut cluster = RestoreFixture::new();
+        let restore = cluster.begin_with_names(original().state().saved_names());
+        let rejection = cluster.deploy("x", 1, None);
+        assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::UnderWay)));
         let other = cluster.restore(RestoreChange::Begin { backup: Digest([8; 32]) });
-        assert_eq!(other, Err(Refused::Restore(RestoreRefused::Another)));
+        assert_eq!(other, Err(ControlRejection::Restore(RestoreError::Another)));
         cluster.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
-        assert_eq!(cluster.state().level_4.restores.of(restore).unwrap().names.len(), 2, "it goes on");
+        assert_eq!(cluster.state().level_4.restores.running(restore).unwrap().names.len(), 2, "it goes on");
         let delete = |name: &str| ControlCommand::DeleteState(DeleteState { name: name.into() });
-        let refused = cluster.apply(delete("w"));
-        assert_eq!(refused, Err(Refused::Restore(RestoreRefused::Comes { name: "w".into() })));
+        let rejection = cluster.apply(delete("w"));
+        assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::Comes { name: "w".into() })));
         cluster.apply(delete("another")).unwrap();
         cluster.restore(RestoreChange::GiveUp { restore }).unwrap();
         assert_eq!(cluster.state().level_3.erasures.last("w"), cluster.1, "what has come of it is nobody's");
         let over = cluster.restore(RestoreChange::End { restore });
-        assert_eq!(over, Err(Refused::Restore(RestoreRefused::Over)));
+        assert_eq!(over, Err(ControlRejection::Restore(RestoreError::Over)));
         cluster.deploy("x", 1, None).unwrap();
-        let refused = cluster.restore(RestoreChange::Begin { backup: BACKUP });
-        assert_eq!(refused, Err(Refused::Restore(RestoreRefused::Deployed { name: "x".into() })));
+        let rejection = cluster.restore(RestoreChange::Begin { backup: BACKUP });
+        assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::Deployed { name: "x".into() })));
     }
 
     #[test]
-    fn a_backup_that_contradicts_itself_or_asks_for_labels_that_nobody_has_is_refused_before_its_end() {
-        let names = original().state().kept_names();
-        let mut cluster = Cluster::new();
-        let restore = cluster.note(BTreeMap::new());
-        let mut refused = |change: fn(&mut KeptWorkload)| {
-            let KeptName::Deployed(mut kept) = names["w"].clone() else { panic!("w is deployed") };
-            change(&mut kept);
-            let (name, kept) = ("w".to_owned(), KeptName::Deployed(kept));
-            cluster.restore(RestoreChange::Name { restore, name, kept }).unwrap_err()
+    fn invalid_backup_is_rejected_early() {
+        let names = original().state().saved_names();
+        let mut cluster = RestoreFixture::new();
+        let restore = cluster.begin_with_names(BTreeMap::new());
+        let mut rejection = |change: fn(&mut SavedWorkload)| {
+            let SavedName::Deployed(mut saved) = names["w"].clone() else { panic!("w is deployed") };
+            change(&mut saved);
+            let (name, saved) = ("w".to_owned(), SavedName::Deployed(saved));
+            cluster.restore(RestoreChange::Name { restore, name, kept: saved }).unwrap_err()
         };
-        let malformed = Refused::Restore(RestoreRefused::Malformed { name: "w".into() });
-        assert_eq!(refused(|kept| kept.current = 9), malformed);
-        assert_eq!(refused(|kept| kept.newest = 1), malformed);
-        assert_eq!(refused(|kept| kept.versions.swap(0, 1)), malformed);
-        assert_eq!(refused(|kept| kept.canary.as_mut().unwrap().shards.push(ShardId(4))), malformed);
-        assert_eq!(refused(|kept| kept.canary.as_mut().unwrap().version = 2), malformed);
-        let nobody = refused(|kept| drop(kept.require_labels.insert("disk".into(), "nvme".into())));
-        assert!(matches!(nobody, Refused::Labels(LabelsRefused::Nobody { .. })), "{nobody}");
+        let malformed = ControlRejection::Restore(RestoreError::Malformed { name: "w".into() });
+        assert_eq!(rejection(|saved| saved.current = 9), malformed);
+        assert_eq!(rejection(|saved| saved.newest = 1), malformed);
+        assert_eq!(rejection(|saved| saved.versions.swap(0, 1)), malformed);
+        assert_eq!(rejection(|saved| saved.canary.as_mut().unwrap().shards.push(ShardId(4))), malformed);
+        assert_eq!(rejection(|saved| saved.canary.as_mut().unwrap().version = 2), malformed);
+        let nobody = rejection(|saved| drop(saved.require_labels.insert("disk".into(), "nvme".into())));
+        assert!(matches!(nobody, ControlRejection::Labels(LabelsError::Nobody { .. })), "{nobody}");
     }
 }

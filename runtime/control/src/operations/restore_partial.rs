@@ -1,14 +1,15 @@
-//! The beginning of a [restore](super::restore) of some names alone, and what becomes of the versions that run.
+//! Starts a [restore](super::restore) of selected workloads, and decides what happens to their running
+//! versions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::kept::{KeptName, LeftName};
-use shardloom_protocol::placement::Placement;
+use shardloom_protocol::placement::KeyPlacement;
+use shardloom_protocol::saved::{SavedName, UndeployedWorkload};
 
-use crate::outcome::Refused;
-use crate::restores::{Restore, RestoreRefused};
+use crate::outcome::ControlRejection;
+use crate::restores::{Restore, RestoreError};
 use crate::state::ControlState;
 
 impl ControlState {
@@ -16,40 +17,43 @@ impl ControlState {
     pub(super) fn check_partial_restore(
         &self,
         backup: Digest,
-        names: &BTreeMap<String, KeptName>,
+        names: &BTreeMap<String, SavedName>,
         undeployed_after: Option<u64>,
-    ) -> Result<bool, Refused> {
+    ) -> Result<bool, ControlRejection> {
         if let Some(under_way) = &self.level_4.restores.under_way {
             let is_same =
                 self.level_4.restores.is_partial() && (under_way.backup, &under_way.names) == (backup, names);
-            return if is_same { Ok(false) } else { Err(self.another_restore()) };
+            return if is_same { Ok(false) } else { Err(self.restore_conflict_error()) };
         }
         if names.is_empty() {
-            return Err(Refused::Malformed { reason: "the restore does not specify a workload".into() });
+            return Err(ControlRejection::Malformed {
+                reason: "the restore does not specify a workload".into(),
+            });
         }
-        names.iter().try_for_each(|(name, kept)| self.check_name(name, kept, names))?;
-        for (name, kept) in names {
+        names.iter().try_for_each(|(name, saved)| self.check_restorable(name, saved, names))?;
+        for (name, saved) in names {
             if undeployed_after.is_some_and(|newest| self.retired.get(name) != Some(&newest)) {
-                return Err(RestoreRefused::DeployedSince { name: name.clone() }.into());
+                return Err(RestoreError::DeployedSince { name: name.clone() }.into());
             }
-            let goes_on = matches!(self.with_what_runs(name, kept.clone()), KeptName::Deployed(_));
-            if self.workloads.contains_key(name) && !goes_on {
-                return Err(RestoreRefused::Elsewhere { name: name.clone() }.into());
+            let stays_deployed =
+                matches!(self.with_deployed_versions(name, saved.clone()), SavedName::Deployed(_));
+            if self.workloads.contains_key(name) && !stays_deployed {
+                return Err(RestoreError::Elsewhere { name: name.clone() }.into());
             }
         }
         Ok(true)
     }
 
-    /// Deletes the state of these names, and begins their restore.
+    /// Deletes the state of these workloads, and begins their restore.
     pub(super) fn begin_partial_restore(
         &mut self,
         index: u64,
         backup: Digest,
-        names: &BTreeMap<String, KeptName>,
+        names: &BTreeMap<String, SavedName>,
     ) {
         self.supersede_backups(index);
         for name in names.keys() {
-            self.forget_left(name);
+            self.clear_undeployed_placement(name);
             self.level_5.movable.remove(name);
             self.level_6.paused.insert(name.clone());
             self.level_3.erasures.erase(name.clone(), index);
@@ -59,20 +63,22 @@ impl ControlState {
         restores.under_way = Some(Restore { number: index, backup, names: names.clone() });
     }
 
-    /// What a name is to be whose state alone has come back: what is deployed under it goes on, if that finds the state.
-    pub(super) fn with_what_runs(&self, name: &str, kept: KeptName) -> KeptName {
-        let Some(workload) = self.workloads.get(name) else { return kept };
-        let goes_on = match &kept {
-            KeptName::Deployed(_) => false,
-            KeptName::Rows => true,
-            KeptName::Undeployed(left) | KeptName::ObjectsLeft(left) => {
-                let LeftName { shard_function, key_from, .. } = left;
+    /// Returns the workload to restore. If the backup has only state, the deployed versions keep running,
+    /// provided that they use the same placement.
+    pub(super) fn with_deployed_versions(&self, name: &str, saved: SavedName) -> SavedName {
+        let Some(workload) = self.workloads.get(name) else { return saved };
+        let stays_deployed = match &saved {
+            SavedName::Deployed(_) => false,
+            SavedName::Rows => true,
+            SavedName::Undeployed(left) | SavedName::ObjectsLeft(left) => {
+                let UndeployedWorkload { shard_function, key_from, .. } = left;
                 let (shard_function, key_from) = (*shard_function, key_from.as_ref());
-                let placed = Placement { shard_function, key_from, state_scope: kept.scope_left() };
-                placed.agrees_with(workload.current.spec.placement())
+                let placement =
+                    KeyPlacement { shard_function, key_from, state_scope: saved.remaining_scope() };
+                placement.is_compatible_with(workload.current.spec.placement())
             }
         };
         let labels = self.later.exclusions.required_by(name).cloned().unwrap_or_default();
-        if goes_on { KeptName::Deployed(workload.to_keep(labels)) } else { kept }
+        if stays_deployed { SavedName::Deployed(workload.to_saved(labels)) } else { saved }
     }
 }

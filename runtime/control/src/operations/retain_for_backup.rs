@@ -1,29 +1,34 @@
-//! Until when one backup needs the messages whose arrival is confirmed.
+//! Sets how long one backup needs acknowledged messages to be retained.
 
 use serde::{Deserialize, Serialize};
 
 use super::retain_messages::RetainMessages;
-use crate::admin_operations::{AdminOperation, BACKUPS_MAX, Ending, OperationError, OperationKind};
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::admin_operations::{AdminOperation, BACKUPS_MAX, EndReason, OperationError, OperationKind};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// As [`RetainMessages`], for a backup that says when it has ended.
+/// Like [`RetainMessages`], for a backup that reports when it has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainForBackup {
-    /// The number that it has drawn.
+    /// The random number that identifies the backup.
     pub backup: u64,
-    /// Until then, in milliseconds since 1970, by the cluster's time; none once it has ended.
+    /// The end of the retention in cluster time, in milliseconds since 1970, or `None` once the backup has
+    /// ended.
     pub until: Option<u64>,
 }
 
 impl Operation for RetainForBackup {
-    fn level(&self) -> Level {
-        Level(9)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(9)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.track_backup(entry, self)?;
         match self.until {
             Some(until) => state.backups.insert(self.backup, until),
@@ -35,17 +40,21 @@ impl Operation for RetainForBackup {
             state.backups.remove(&oldest);
             return RetainMessages { until }.apply(state, entry);
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         None
     }
 }
 
 impl ControlState {
     /// Starts, renews or releases the admin operation of a backup.
-    fn track_backup(&mut self, entry: &Entry, retain: &RetainForBackup) -> Result<(), Refused> {
+    fn track_backup(
+        &mut self,
+        entry: &ApplyContext,
+        retain: &RetainForBackup,
+    ) -> Result<(), ControlRejection> {
         let token = retain.backup;
         let running = self.admin_operations.by_token(token).filter(|operation| operation.kind.is_backup());
         match (running.map(|operation| operation.id), retain.until) {
@@ -59,7 +68,7 @@ impl ControlState {
                 // A client starts over with the same token after it was superseded, but not after an abort.
                 let last =
                     self.admin_operations.ended().rfind(|ended| ended.operation.kind.token() == Some(token));
-                if let Some(ended) = last.filter(|ended| ended.ending == Ending::Aborted) {
+                if let Some(ended) = last.filter(|ended| ended.ending == EndReason::Aborted) {
                     return Err(
                         OperationError::Stale { id: ended.operation.id, ending: Some(ended.ending) }.into()
                     );
@@ -75,21 +84,21 @@ impl ControlState {
     pub(crate) fn supersede_backups(&mut self, index: u64) {
         let running = self.admin_operations.running().filter(|operation| operation.kind.is_backup());
         for backup in running.cloned().collect::<Vec<_>>() {
-            self.release_backup(&backup, index, Ending::Superseded);
+            self.release_backup(&backup, index, EndReason::Superseded);
         }
     }
 
     /// Ends a backup at the entry `index`, and releases the messages that it retains.
-    pub(crate) fn release_backup(&mut self, backup: &AdminOperation, index: u64, ending: Ending) {
+    pub(crate) fn release_backup(&mut self, backup: &AdminOperation, index: u64, ending: EndReason) {
         // Older clients send no directory. They do not learn that they were superseded, and keep copying.
-        let is_copying = ending == Ending::Superseded && backup.invocation.directory.is_none();
+        let is_copying = ending == EndReason::Superseded && backup.invocation.directory.is_none();
         if let Some(token) = backup.kind.token().filter(|_| !is_copying) {
             self.backups.remove(&token);
         }
         self.operations_mut().end(backup.id, index, ending);
     }
 
-    /// Until when some backup needs messages whose arrival is confirmed, in milliseconds since 1970.
+    /// Returns the time until which any backup needs acknowledged messages, in milliseconds since 1970.
     pub fn messages_retained_until(&self) -> u64 {
         self.backups.values().copied().fold(self.level_7.messages_retained_until, u64::max)
     }

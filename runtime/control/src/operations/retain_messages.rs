@@ -1,32 +1,37 @@
-//! Until when messages whose arrival is confirmed stay with their senders.
+//! Sets how long senders retain acknowledged messages.
 
 use serde::{Deserialize, Serialize};
 
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// A backup copies shards at different moments. A message whose sender is copied after its arrival was confirmed, and its
-/// receiver before it has arrived, would be in neither copy: so senders keep what they have sent while a backup is made.
+/// A backup copies shards at different times. If it copied the receiver before a message arrived, and the
+/// sender after the acknowledgement, the message would be in neither copy. Senders therefore retain their
+/// messages while a backup runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainMessages {
-    /// Until then, in milliseconds since 1970, by the cluster's time.
+    /// The end of the retention in cluster time, in milliseconds since 1970.
     pub until: u64,
 }
 
 impl Operation for RetainMessages {
-    fn level(&self) -> Level {
-        Level(7)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(7)
     }
 
-    fn apply(&self, state: &mut ControlState, _: &mut Entry) -> Result<Outcome, Refused> {
-        // Of two backups at once the longer one counts.
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        _: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        // With concurrent backups, the later deadline wins.
         state.level_7.messages_retained_until = state.level_7.messages_retained_until.max(self.until);
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         None
     }
 }

@@ -1,36 +1,38 @@
-//! A token of the API is revoked.
+//! Revokes an API token.
 
 use serde::{Deserialize, Serialize};
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokeAccessToken {
-    /// Its name.
     pub name: String,
 }
 
 impl Operation for RevokeAccessToken {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.access.revoke(&self.name)?;
-        state.tell(entry.index, Event::TokenRevoked { name: self.name.clone() });
-        Ok(Outcome::Done)
+        state.record_event(entry.index, Event::TokenRevoked { name: self.name.clone() });
+        Ok(ControlOutcome::Done)
     }
 
     fn changes_access(&self) -> bool {
         true
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!("revoke the token {}", self.name))
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!("revoke the token {}", self.name))
     }
 }

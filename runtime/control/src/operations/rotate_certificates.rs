@@ -1,63 +1,67 @@
-//! A rotation of the nodes' certificates, to ones by another authority: a state machine in the control log.
+//! Rotates the nodes' certificates to a new CA. The rotation is a state machine in the control log.
 //!
-//! | phase | each node | who is trusted, who signs newcomers |
+//! | phase | each node | trusted CAs; CA that signs new nodes |
 //! |---|---|---|
-//! | introduce | has a key and a certificate by the next authority on its disk, and trusts both authorities | both; the old one |
-//! | switch | shows the new certificate, and has closed what it dialled with the old one | both; nobody |
-//! | retire | trusts the new authority alone, and has closed whatever was let in by the old one | the new one |
+//! | introduce | stores a key and a certificate from the next CA, and trusts both CAs | both; the old one |
+//! | switch | presents the new certificate, and has closed connections it dialed with the old one | both; none |
+//! | retire | trusts only the new CA, and has closed connections accepted under the old one | the new one |
 //!
-//! A phase ends when every member has confirmed it, so a node is never shown what it does not trust. Only then is the next one
-//! entered, by an entry that the leader writes and that is void where somebody is still waited for: a rotation goes on after any
-//! change of leader and any restart. Whoever is removed is waited for no more.
+//! A phase ends when every member has confirmed it, so a node is never presented with a certificate that it
+//! does not trust. The leader then writes an entry to enter the next phase, which is rejected if any member
+//! has not confirmed. A rotation therefore survives leader changes and restarts. It does not wait for removed
+//! members.
 
 use std::collections::BTreeMap;
 
-use crate::certificates::{Authority, CertificateChange, Rotation, RotationPhase};
+use crate::certificates::{CertificateAuthority, CertificateChange, Rotation, RotationPhase};
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
-use crate::rotation::rotation_says;
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::rotation::rotation_rejection;
 use crate::state::ControlState;
 
-/// A step of a rotation of the nodes' certificates.
 impl Operation for CertificateChange {
-    fn level(&self) -> Level {
-        Level(2)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(2)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         match self {
             CertificateChange::Begin(next) => state.begin_rotation(entry.index, next.clone())?,
             CertificateChange::Confirm { rotation, phase, node, fingerprint } => {
                 state.member_mut(*node)?;
-                state.rotation_in(*rotation, *phase)?.confirmed.insert(*node, *fingerprint);
+                state.rotation_in_phase(*rotation, *phase)?.confirmed.insert(*node, *fingerprint);
             }
             CertificateChange::End { rotation, phase } => {
-                state.rotation_in(*rotation, *phase)?;
-                if !state.certificates_wait_for().is_empty() {
-                    return Err(rotation_says(
+                state.rotation_in_phase(*rotation, *phase)?;
+                if !state.rotation_unconfirmed_members().is_empty() {
+                    return Err(rotation_rejection(
                         "some nodes have not confirmed this phase of the certificate rotation",
                     ));
                 }
                 state.end_phase(entry.index, *phase);
             }
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         match self {
-            CertificateChange::Begin(_) => said("rotate the certificates of all nodes"),
+            CertificateChange::Begin(_) => plain_summary("rotate the certificates of all nodes"),
             CertificateChange::Confirm { .. } | CertificateChange::End { .. } => None,
         }
     }
 }
 
 impl ControlState {
-    fn begin_rotation(&mut self, index: u64, next: Authority) -> Result<(), Refused> {
+    fn begin_rotation(&mut self, index: u64, next: CertificateAuthority) -> Result<(), ControlRejection> {
         if self.later.certificates.rotation.is_some() {
-            return Err(rotation_says(
+            return Err(rotation_rejection(
                 "a certificate rotation is already in progress: run `shardloom certificates` to see which \
                  nodes it is waiting for",
             ));
@@ -69,13 +73,17 @@ impl ControlState {
         Ok(())
     }
 
-    fn rotation_in(&mut self, since: u64, phase: RotationPhase) -> Result<&mut Rotation, Refused> {
+    fn rotation_in_phase(
+        &mut self,
+        since: u64,
+        phase: RotationPhase,
+    ) -> Result<&mut Rotation, ControlRejection> {
         let rotation = self.later.certificates.rotation.as_mut();
         let rotation = rotation.filter(|rotation| (rotation.since, rotation.phase) == (since, phase));
-        rotation.ok_or_else(|| rotation_says("this phase of the certificate rotation has already ended"))
+        rotation.ok_or_else(|| rotation_rejection("this phase of the certificate rotation has already ended"))
     }
 
-    /// Enters the phase after this one.
+    /// Ends `phase`, and enters the next one.
     fn end_phase(&mut self, index: u64, phase: RotationPhase) {
         let Some(mut rotation) = self.later.certificates.rotation.take() else { return };
         let confirmed = std::mem::take(&mut rotation.confirmed);
@@ -85,10 +93,11 @@ impl ControlState {
                 self.later.certificates.in_force = Some(rotation.next.clone());
                 self.later.certificates.retired += 1;
                 self.later.certificates.shown = confirmed;
-                // What was signed with it is worth nothing any more, nor are the tokens that pin it.
+                // Certificates from the old CA are no longer valid, and neither are the join tokens that pin
+                // it.
                 self.founding.ca_key.clear();
                 self.tokens.clear();
-                // A key that a node has joined with may be the one that leaked.
+                // The key that a node joined with may be the one that leaked.
                 self.level_4.joined.clear();
                 Some(RotationPhase::Retire)
             }
@@ -115,24 +124,24 @@ mod tests {
     use super::*;
     use crate::command::ControlCommand;
     use crate::level::{self, LEVEL};
-    use crate::member::{Member, MemberStanding};
+    use crate::member::{Member, MembershipState};
     use crate::operations::*;
 
-    fn authority(name: &str) -> Authority {
-        Authority { certificate: format!("{name}'s certificate"), key: format!("{name}'s key") }
+    fn authority(name: &str) -> CertificateAuthority {
+        CertificateAuthority { certificate: format!("{name}'s certificate"), key: format!("{name}'s key") }
     }
 
-    /// A cluster, and the index of its last entry.
-    struct Log {
+    /// The control state, and the index of its last entry.
+    struct RotationLog {
         state: Option<ControlState>,
         index: u64,
     }
 
-    impl Log {
-        /// Of these members.
-        fn of(nodes: &[u64]) -> Log {
-            let mut log = Log { state: None, index: 0 };
-            let mut founding = Founding::example();
+    impl RotationLog {
+        /// Creates a cluster with these members.
+        fn new(nodes: &[u64]) -> RotationLog {
+            let mut log = RotationLog { state: None, index: 0 };
+            let mut founding = BootstrapConfig::example();
             founding.ca_certificate = "the first certificate".into();
             founding.ca_key = "the first key".into();
             let proven = vec![founding.founder.node];
@@ -144,20 +153,20 @@ mod tests {
             log
         }
 
-        fn write(&mut self, command: ControlCommand) -> Result<Outcome, Refused> {
+        fn write(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRejection> {
             self.index += 1;
             ControlState::apply(&mut self.state, self.index, Term(1), command).0
         }
 
-        fn join(&mut self, node: u64) -> Result<Outcome, Refused> {
+        fn join(&mut self, node: u64) -> Result<ControlOutcome, ControlRejection> {
             let token = Digest([node as u8; 32]);
             self.write(ControlCommand::CreateToken(CreateToken { token, life_s: 900 }))?;
-            let labels = level::labelled(BTreeMap::new(), LEVEL);
-            let member = Member { node: NodeId(node), labels, ..Founding::example().founder };
+            let labels = level::with_label(BTreeMap::new(), LEVEL);
+            let member = Member { node: NodeId(node), labels, ..BootstrapConfig::example().founder };
             self.write(ControlCommand::AddMember(AddMember { member, token }))
         }
 
-        fn change(&mut self, change: CertificateChange) -> Result<Outcome, Refused> {
+        fn change(&mut self, change: CertificateChange) -> Result<ControlOutcome, ControlRejection> {
             self.write(ControlCommand::Certificates(Box::new(change)))
         }
 
@@ -166,16 +175,21 @@ mod tests {
             self.index
         }
 
-        fn confirm(&mut self, rotation: u64, phase: RotationPhase, node: u64) -> Result<Outcome, Refused> {
+        fn confirm(
+            &mut self,
+            rotation: u64,
+            phase: RotationPhase,
+            node: u64,
+        ) -> Result<ControlOutcome, ControlRejection> {
             let (node, fingerprint) = (NodeId(node), Digest([node as u8; 32]));
             self.change(CertificateChange::Confirm { rotation, phase, node, fingerprint })
         }
 
-        fn end(&mut self, rotation: u64, phase: RotationPhase) -> Result<Outcome, Refused> {
+        fn end(&mut self, rotation: u64, phase: RotationPhase) -> Result<ControlOutcome, ControlRejection> {
             self.change(CertificateChange::End { rotation, phase })
         }
 
-        fn all_through(&mut self, rotation: u64, phase: RotationPhase, nodes: &[u64]) {
+        fn complete_phase(&mut self, rotation: u64, phase: RotationPhase, nodes: &[u64]) {
             for node in nodes {
                 assert!(self.end(rotation, phase).is_err(), "{node} is waited for");
                 self.confirm(rotation, phase, *node).unwrap();
@@ -195,23 +209,23 @@ mod tests {
     use RotationPhase::{Introduce, Retire, Switch};
 
     #[test]
-    fn each_phase_waits_for_every_member_and_the_old_key_is_forgotten() {
-        let mut log = Log::of(&[1, 2, 3]);
+    fn phases_wait_for_every_member() {
+        let mut log = RotationLog::new(&[1, 2, 3]);
         let rotation = log.begin();
         assert!(log.change(CertificateChange::Begin(authority("another"))).is_err(), "one at a time");
-        log.all_through(rotation, Introduce, &[3, 1, 2]);
+        log.complete_phase(rotation, Introduce, &[3, 1, 2]);
         assert_eq!((log.phase(), log.state().ca_key()), (Some(Switch), "the first key"));
         assert!(log.confirm(rotation, Introduce, 1).is_err(), "that phase is over");
-        log.all_through(rotation, Switch, &[1, 2, 3]);
+        log.complete_phase(rotation, Switch, &[1, 2, 3]);
         assert_eq!((log.phase(), log.state().ca_key()), (Some(Retire), "next's key"));
         assert_eq!(log.state().founding.ca_key, "");
         assert_eq!(log.state().founding.ca_certificate, "the first certificate");
-        log.all_through(rotation, Retire, &[2, 3, 1]);
+        log.complete_phase(rotation, Retire, &[2, 3, 1]);
         assert_eq!(log.phase(), None);
-        let told: Vec<&str> =
+        let events: Vec<&str> =
             log.state().events.after(rotation - 1, 99).events.iter().map(|(_, event)| event.name()).collect();
         let rotating = "certificates-rotating";
-        assert_eq!(told, [rotating, rotating, rotating, "certificates-rotated"]);
+        assert_eq!(events, [rotating, rotating, rotating, "certificates-rotated"]);
         assert!(log.confirm(rotation, Retire, 1).is_err());
         let second = log.begin();
         assert!(log.confirm(rotation, Introduce, 1).is_err(), "another rotation is under way");
@@ -219,63 +233,63 @@ mod tests {
     }
 
     #[test]
-    fn who_is_removed_is_waited_for_no_more_and_a_stranger_confirms_nothing() {
-        let mut log = Log::of(&[1, 2, 3]);
+    fn ignores_removed_and_unknown_nodes() {
+        let mut log = RotationLog::new(&[1, 2, 3]);
         let rotation = log.begin();
         log.confirm(rotation, Introduce, 1).unwrap();
         log.confirm(rotation, Introduce, 2).unwrap();
-        assert!(matches!(log.confirm(rotation, Introduce, 9), Err(Refused::UnknownNode { .. })));
-        assert_eq!(log.state().certificates_wait_for(), [NodeId(3)]);
+        assert!(matches!(log.confirm(rotation, Introduce, 9), Err(ControlRejection::UnknownNode { .. })));
+        assert_eq!(log.state().rotation_unconfirmed_members(), [NodeId(3)]);
         log.write(ControlCommand::RemoveMember(RemoveMember { node: NodeId(3), force: true })).unwrap();
         log.end(rotation, Introduce).unwrap();
         assert_eq!(log.phase(), Some(Switch));
         log.confirm(rotation, Switch, 1).unwrap();
         log.write(ControlCommand::RemoveMember(RemoveMember { node: NodeId(1), force: true })).unwrap();
-        assert_eq!(log.state().certificates_wait_for(), [NodeId(2)]);
+        assert_eq!(log.state().rotation_unconfirmed_members(), [NodeId(2)]);
     }
 
     #[test]
-    fn who_joins_meanwhile_is_waited_for_or_has_to_wait() {
-        let mut log = Log::of(&[1]);
+    fn join_during_rotation() {
+        let mut log = RotationLog::new(&[1]);
         let rotation = log.begin();
         log.confirm(rotation, Introduce, 1).unwrap();
         log.join(2).unwrap();
-        assert_eq!(log.state().certificates_wait_for(), [NodeId(2)]);
+        assert_eq!(log.state().rotation_unconfirmed_members(), [NodeId(2)]);
         log.confirm(rotation, Introduce, 2).unwrap();
-        // A token that is out, and the member that comes with it.
+        // An outstanding token, and the member that uses it.
         let token = Digest([7; 32]);
         log.write(ControlCommand::CreateToken(CreateToken { token, life_s: 900 })).unwrap();
         log.end(rotation, Introduce).unwrap();
-        let labels = level::labelled(BTreeMap::new(), LEVEL);
-        let member = Member { node: NodeId(7), labels, ..Founding::example().founder };
+        let labels = level::with_label(BTreeMap::new(), LEVEL);
+        let member = Member { node: NodeId(7), labels, ..BootstrapConfig::example().founder };
         let late = ControlCommand::AddMember(AddMember { member, token });
-        assert!(matches!(log.write(late.clone()), Err(Refused::Rotation { .. })));
-        assert!(matches!(log.join(3), Err(Refused::Rotation { .. })), "no token is made either");
-        log.all_through(rotation, Switch, &[1, 2]);
-        assert!(matches!(log.write(late), Err(Refused::UnknownToken)), "it pins the old authority");
+        assert!(matches!(log.write(late.clone()), Err(ControlRejection::Rotation { .. })));
+        assert!(matches!(log.join(3), Err(ControlRejection::Rotation { .. })), "no token is made either");
+        log.complete_phase(rotation, Switch, &[1, 2]);
+        assert!(matches!(log.write(late), Err(ControlRejection::UnknownToken)), "it pins the old authority");
         log.join(3).unwrap();
-        assert_eq!(log.state().certificates_wait_for(), [NodeId(1), NodeId(2)]);
-        log.all_through(rotation, Retire, &[1, 2]);
+        assert_eq!(log.state().rotation_unconfirmed_members(), [NodeId(1), NodeId(2)]);
+        log.complete_phase(rotation, Retire, &[1, 2]);
         assert_eq!(log.phase(), None);
     }
 
     #[test]
-    fn a_pending_member_is_waited_for_since_it_could_not_come_in_later() {
-        let mut log = Log::of(&[1, 2]);
-        log.write(ControlCommand::SetStanding(SetStanding {
+    fn waits_for_pending_member() {
+        let mut log = RotationLog::new(&[1, 2]);
+        log.write(ControlCommand::SetStanding(SetMemberStatus {
             node: NodeId(2),
-            standing: MemberStanding::Pending,
+            standing: MembershipState::Pending,
         }))
         .unwrap();
         let rotation = log.begin();
         log.confirm(rotation, Introduce, 1).unwrap();
         assert!(log.end(rotation, Introduce).is_err());
-        assert_eq!(log.state().certificates_wait_for(), [NodeId(2)]);
+        assert_eq!(log.state().rotation_unconfirmed_members(), [NodeId(2)]);
     }
 
     #[test]
-    fn a_rotation_is_audited_without_the_key() {
-        let mut log = Log::of(&[1]);
+    fn audit_omits_key() {
+        let mut log = RotationLog::new(&[1]);
         let begin = ControlCommand::Certificates(Box::new(CertificateChange::Begin(authority("next"))));
         log.write(begin.clone().by(crate::author::Author::Token("ops".into()))).unwrap();
         let last = log.state().audit.after(0).last().unwrap().clone();

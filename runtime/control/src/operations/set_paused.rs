@@ -1,48 +1,53 @@
-//! Whether the timers of a workload, and the messages for it, stand still.
+//! Pauses or resumes a workload's timers and incoming messages.
 
 use serde::{Deserialize, Serialize};
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetPaused {
     /// The workload.
     pub name: String,
-    /// Whether they do.
     pub paused: bool,
 }
 
 impl Operation for SetPaused {
-    fn level(&self) -> Level {
-        Level(6)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(6)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let SetPaused { name, paused } = self;
         if !state.workloads.contains_key(name) {
-            return Err(Refused::UnknownWorkload { name: name.clone() });
+            return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         }
-        state.level_4.restores.may_deploy(name)?;
+        state.level_4.restores.check_deploy(name)?;
         let set = &mut state.level_6.paused;
         let is_new = if *paused { set.insert(name.clone()) } else { set.remove(name) };
         if is_new {
             let name = name.clone();
-            state.tell(entry.index, if *paused { Event::Paused { name } } else { Event::Resumed { name } });
+            state.record_event(
+                entry.index,
+                if *paused { Event::Paused { name } } else { Event::Resumed { name } },
+            );
         }
-        Ok(Outcome::Done)
+        Ok(ControlOutcome::Done)
     }
 
     fn workload(&self) -> Option<&str> {
         Some(&self.name)
     }
 
-    fn about(&self) -> Option<About> {
-        said(format!(
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary(format!(
             "{} the timers and incoming messages of {}",
             if self.paused { "pause" } else { "resume" },
             self.name

@@ -1,37 +1,41 @@
-//! An operator sets something for the whole cluster.
+//! Changes cluster-wide settings.
 
 use serde::{Deserialize, Serialize};
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
-use crate::settings::{BadSetting, Setting};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::settings::{Setting, SettingError};
 use crate::state::ControlState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetSettings {
-    /// The settings and their values: all are taken, or none.
+    /// The settings and their new values. Either all are applied, or none.
     pub values: Vec<(Setting, u64)>,
 }
 
 impl Operation for SetSettings {
-    fn level(&self) -> Level {
-        self.values.iter().map(|(setting, _)| setting.level()).max().unwrap_or(Level(1))
+    fn level(&self) -> FormatLevel {
+        self.values.iter().map(|(setting, _)| setting.level()).max().unwrap_or(FormatLevel(1))
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
-        let bad = |bad: BadSetting| Refused::BadSetting { reason: bad.to_string() };
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let bad = |bad: SettingError| ControlRejection::BadSetting { reason: bad.to_string() };
         state.settings.set(&self.values).map_err(bad)?;
-        state.tell(entry.index, Event::SettingsChanged { values: self.values.clone() });
-        Ok(Outcome::Done)
+        state.record_event(entry.index, Event::SettingsChanged { values: self.values.clone() });
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
-        let value =
-            |(setting, value): &(Setting, u64)| format!("{}={}", setting.name(), setting.show(*value));
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        let value = |(setting, value): &(Setting, u64)| {
+            format!("{}={}", setting.name(), setting.format_value(*value))
+        };
         let values: Vec<String> = self.values.iter().map(value).collect();
-        said(format!("set {}", values.join(", ")))
+        plain_summary(format!("set {}", values.join(", ")))
     }
 }

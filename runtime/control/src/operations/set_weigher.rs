@@ -1,35 +1,38 @@
-//! A weigher is plugged in.
+//! Sets the weigher.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 use crate::weigher::WeigherState;
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetWeigher {
-    /// Digest of its component.
+    /// The digest of the weigher's component.
     pub component: Digest,
 }
 
 impl Operation for SetWeigher {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         let component = self.component;
         state.weigher = Some(WeigherState { component, weights_since: 0, alarm: None });
-        state.tell(entry.index, Event::WeigherSet { component });
-        Ok(Outcome::Done)
+        state.record_event(entry.index, Event::WeigherSet { component });
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         Some(("set the weigher".into(), Some(self.component)))
     }
 }

@@ -1,27 +1,30 @@
-//! The weigher is taken away; every shard weighs 1 again.
+//! Removes the weigher, and resets every shard's weight to 1.
 
 use crate::events::Event;
-use crate::level::Level;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 
-/// What is written of it.
 pub(crate) struct UnsetWeigher;
 
 impl Operation for UnsetWeigher {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.weigher = None;
         state.weights.fill(1);
-        state.tell(entry.index, Event::WeigherUnset);
-        Ok(Outcome::Done)
+        state.record_event(entry.index, Event::WeigherUnset);
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
-        said("unset the weigher")
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        plain_summary("unset the weigher")
     }
 }

@@ -1,35 +1,38 @@
-//! A known member has started with other addresses, zone, capacity or a new disk.
+//! Updates a member that has restarted with different addresses, zone, capacity or disk.
 
-use super::add_member::in_zone;
+use super::add_member::zone_suffix;
 use crate::events::Event;
-use crate::level::Level;
+use crate::level::FormatLevel;
 use crate::member::Member;
-use crate::operation::{About, Entry, Operation, said};
-use crate::outcome::{Outcome, Refused};
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 use serde::{Deserialize, Serialize};
 
-/// What is written of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateMember {
-    /// What it says of itself; the standing is not taken from it.
+    /// The member's description of itself. The status is ignored.
     pub member: Member,
 }
 
 impl Operation for UpdateMember {
-    fn level(&self) -> Level {
-        Level(1)
+    fn level(&self) -> FormatLevel {
+        FormatLevel(1)
     }
 
-    fn apply(&self, state: &mut ControlState, entry: &mut Entry) -> Result<Outcome, Refused> {
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
         state.update_member(self.member.clone())?;
-        state.tell(entry.index, Event::MemberChanged { node: self.member.node });
-        Ok(Outcome::Done)
+        state.record_event(entry.index, Event::MemberChanged { node: self.member.node });
+        Ok(ControlOutcome::Done)
     }
 
-    fn about(&self) -> Option<About> {
+    fn audit_summary(&self) -> Option<AuditSummary> {
         let Member { node, disk, addresses, zone, capacity, .. } = &self.member;
-        let (at, zone) = (&addresses.http, in_zone(zone));
-        said(format!("start node {node} with disk {disk} at {at}{zone}, capacity {capacity}"))
+        let (at, zone) = (&addresses.http, zone_suffix(zone));
+        plain_summary(format!("start node {node} with disk {disk} at {at}{zone}, capacity {capacity}"))
     }
 }

@@ -1,4 +1,4 @@
-//! The compile child of the crate's own tests.
+//! The compiler process used by this crate's tests.
 
 use std::process::ExitCode;
 

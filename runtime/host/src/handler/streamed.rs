@@ -1,4 +1,4 @@
-//! Calls whose bodies are streamed.
+//! Calls with streamed bodies.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -9,45 +9,42 @@ use shardloom_objects::transaction::Transaction;
 use tokio::sync::oneshot;
 use tokio::time::sleep_until;
 
-use super::{Exports, HandlerInstance};
-use crate::call::{CallEnd, CallError, Request};
-use crate::http::Passage;
+use super::{HandlerExports, HandlerInstance};
+use crate::call::{CallError, CallOutput, Request};
+use crate::http::ResponseSink;
 use crate::stop::TimeoutKind;
-use crate::streams::{Broken, Streams};
+use crate::streams::{BodyStreams, ResponseStreamError};
 
 impl HandlerInstance {
-    /// Runs one call of a component of wasi:http and streams its bodies; the body in the request itself is
-    /// ignored. It is the instance's last call.
+    /// Runs one call of an HTTP component with streamed bodies. `request.body` is ignored. The instance
+    /// cannot be called again afterwards.
     ///
-    /// `head` receives the result of the call as such: at the head of the response, which comes without a
-    /// body and with what the call has written, or when the call has ended without a response. The deadline
-    /// applies to the head. After the head the component has no state, and `streams` says how long a body may
-    /// make no progress. Returns when the guest has ended.
-    ///
-    /// # Errors
-    /// Why the response is incomplete.
+    /// `head` receives the call's result: the response head (without a body) and the call's writes, or an
+    /// error if the call ended without a response. The deadline only applies to the head. After the head, the
+    /// component cannot access state, and `streams` sets the idle timeout of the body. Returns when the guest
+    /// has finished, with an error if the response is incomplete.
     ///
     /// # Cancel safety
     /// Dropping the future unwinds the guest.
     pub async fn stream(
         &mut self,
         request: Request,
-        streams: Streams,
+        streams: BodyStreams,
         deadline: Instant,
         state: Arc<dyn StateView>,
-        head: oneshot::Sender<CallEnd>,
-    ) -> Result<(), Broken> {
+        head: oneshot::Sender<CallOutput>,
+    ) -> Result<(), ResponseStreamError> {
         let mut head = Some(head);
         let result = self.run_streamed(request, streams, deadline, state, &mut head).await;
-        self.store.data().stage.end();
+        self.store.data().transaction.end();
         if let Some(head) = head {
             let error = match &result {
-                Err(Broken::Call(error)) => error.clone(),
+                Err(ResponseStreamError::Call(error)) => error.clone(),
                 Err(other) => CallError::NoResponse(other.to_string()),
                 Ok(()) => CallError::NoResponse("the component sent no response headers".into()),
             };
-            // A caller that has stopped waiting need not know.
-            let _ = head.send(CallEnd { result: Err(error), writes: Vec::new() });
+            // The caller may have stopped waiting.
+            let _ = head.send(CallOutput { result: Err(error), writes: Vec::new() });
         }
         result
     }
@@ -55,57 +52,57 @@ impl HandlerInstance {
     async fn run_streamed(
         &mut self,
         request: Request,
-        streams: Streams,
+        streams: BodyStreams,
         deadline: Instant,
         state: Arc<dyn StateView>,
-        head: &mut Option<oneshot::Sender<CallEnd>>,
-    ) -> Result<(), Broken> {
+        head: &mut Option<oneshot::Sender<CallOutput>>,
+    ) -> Result<(), ResponseStreamError> {
         if self.dead {
             return Err(CallError::Dead.into());
         }
-        let Exports::Http(exports) = &self.exports else {
+        let HandlerExports::Http(exports) = &self.exports else {
             return Err(CallError::Host("only HTTP components can stream bodies".into()).into());
         };
         let ticker = Arc::clone(&self.ticker);
         let _ticking = ticker.keep_ticking();
         self.dead = true;
         let guest = self.store.data_mut();
-        guest.bounds.forget_hit();
-        guest.open(&request, Transaction::new(state, self.write_bounds));
-        let stage = guest.stage.clone();
-        let clock = guest.run_time.start(Some(deadline));
-        let Streams { body, parts, idle_max } = streams;
-        let mut passage = Passage {
-            stage: stage.clone(),
+        guest.limiter.clear_hit();
+        guest.start_call(&request, Transaction::new(state, self.write_limits));
+        let slot = guest.transaction.clone();
+        let clock = guest.time_limiter.start(Some(deadline));
+        let BodyStreams { body, parts, idle_max } = streams;
+        let mut sink = ResponseSink {
+            transaction: slot.clone(),
             clock: clock.clone(),
-            bounds: self.reply_bounds,
+            limits: self.reply_limits,
             parts,
             idle_max,
             head: head.take(),
         };
         self.store.set_epoch_deadline(1);
-        let late = async {
+        let head_timeout = async {
             sleep_until(deadline.into()).await;
-            if stage.is_closed() {
+            if slot.is_closed() {
                 pending::<()>().await;
             }
         };
         let outcome = {
-            let called = exports.stream(&mut self.store, request, body, &mut passage);
-            // Boxed, because it has the space for a whole call of either version.
-            let called = clock.count(Box::pin(called));
+            let invocation = exports.stream(&mut self.store, request, body, &mut sink);
+            // Boxed because the future is large enough for a whole call of either wasi:http version.
+            let invocation = clock.measure(Box::pin(invocation));
             tokio::select! {
-                outcome = called => Some(outcome),
-                () = late => None,
+                outcome = invocation => Some(outcome),
+                () = head_timeout => None,
             }
         };
-        *head = passage.head.take();
+        *head = sink.head.take();
         match outcome {
             None => Err(CallError::Timeout(TimeoutKind::Deadline).into()),
-            Some(Ok(passed)) => passed,
+            Some(Ok(result)) => result,
             Some(Err(error)) => {
                 let guest = self.store.data();
-                let reason = guest.stop_reason(&error, self.stack_bytes, self.reply_bounds.reply_bytes);
+                let reason = guest.stop_reason(&error, self.stack_bytes, self.reply_limits.reply_bytes);
                 Err(CallError::from(reason).into())
             }
         }

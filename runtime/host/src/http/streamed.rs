@@ -1,7 +1,8 @@
-//! Requests and responses whose bodies are streamed through a component.
+//! Calls to HTTP components with streamed request and response bodies.
 //!
-//! The head of the response ends the call's transaction: the host takes it as soon as the component waits for
-//! anything. From then on the component has no state. It completes its body at the pace of the reader.
+//! The response head ends the call's transaction. The host picks up the head as soon as the component waits
+//! for anything. From then on the component cannot access state, and it produces its body at the reader's
+//! pace.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -18,181 +19,189 @@ use tokio::time::timeout;
 use wasmtime::Store;
 use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
-use super::{HttpExports, NO_RESPONSE, UNFINISHED, answered_with, end_all, head_of, scheme, to_http};
-use crate::call::{CallEnd, CallError, ReplyBounds};
+use super::{
+    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, drop_resources, error_code_message, reply_from_head, scheme,
+    to_http,
+};
+use crate::call::{CallError, CallOutput, ReplyLimits};
+use crate::cpu_time::CpuClock;
 use crate::fields;
 use crate::guest::Guest;
-use crate::run_time::Clock;
-use crate::stage::Stage;
-use crate::stop::cut;
-use crate::streams::{Broken, IncomingBody, Part};
+use crate::stop::truncate;
+use crate::streams::{BodyPart, IncomingBody, ResponseStreamError};
+use crate::transaction_slot::TransactionSlot;
 
-/// The path of a response to its caller.
-pub(crate) struct Passage {
-    pub(crate) stage: Stage,
-    pub(crate) clock: Clock,
-    pub(crate) bounds: ReplyBounds,
-    pub(crate) parts: mpsc::Sender<Part>,
+/// Forwards a streamed response to the caller.
+pub(crate) struct ResponseSink {
+    pub(crate) transaction: TransactionSlot,
+    pub(crate) clock: CpuClock,
+    pub(crate) limits: ReplyLimits,
+    pub(crate) parts: mpsc::Sender<BodyPart>,
     pub(crate) idle_max: Duration,
-    /// Where the head is sent; taken when it has been sent.
-    pub(crate) head: Option<oneshot::Sender<CallEnd>>,
+    /// The channel for the response head. `None` once the head has been sent.
+    pub(crate) head: Option<oneshot::Sender<CallOutput>>,
 }
 
 impl HttpExports {
-    /// Has the component answer a request. The error inside says why the response has broken off.
+    /// Sends a request to the component and streams its response.
     ///
-    /// # Errors
-    /// The component trapped, was stopped, or the host failed.
+    /// The inner error gives the reason why the response is incomplete. The outer error means that the
+    /// component trapped or was stopped, or that the host failed.
     pub(crate) async fn stream(
         &self,
         store: &mut Store<Guest>,
         request: crate::call::Request,
         body: IncomingBody,
-        passage: &mut Passage,
-    ) -> wasmtime::Result<Result<(), Broken>> {
+        sink: &mut ResponseSink,
+    ) -> wasmtime::Result<Result<(), ResponseStreamError>> {
         let scheme = scheme(&request);
         let request = match to_http(request) {
             Ok(request) => request.map(|_| body),
-            Err(words) => return Ok(Err(broken(words))),
+            Err(message) => return Ok(Err(no_response_error(message))),
         };
         match self {
-            HttpExports::Old(proxy) => stream_old(proxy, store, request, scheme, passage).await,
-            HttpExports::New(service) => stream_new(service, store, request, passage).await,
+            HttpExports::P2(proxy) => stream_p2(proxy, store, request, scheme, sink).await,
+            HttpExports::P3(service) => stream_p3(service, store, request, sink).await,
         }
     }
 }
 
-async fn stream_old(
+async fn stream_p2(
     proxy: &p2::bindings::Proxy,
     store: &mut Store<Guest>,
     request: http::Request<IncomingBody>,
     scheme: p2::bindings::http::types::Scheme,
-    passage: &mut Passage,
-) -> wasmtime::Result<Result<(), Broken>> {
+    sink: &mut ResponseSink,
+) -> wasmtime::Result<Result<(), ResponseStreamError>> {
     let (sender, receiver) = oneshot::channel();
     let mut view = store.data_mut().http();
     let request = view.new_incoming_request(scheme, request)?;
     let outparam = view.new_response_outparam(sender)?;
-    let idle_max = passage.idle_max;
+    let idle_max = sink.idle_max;
     let returned = AtomicBool::new(false);
-    let passed = Box::pin(async {
+    let forwarded = Box::pin(async {
         let response = tokio::select! {
-            response = until_over(receiver, &returned) => response,
-            () = passage.parts.closed() => return Err(Broken::CallerGone),
+            response = await_unless_returned(receiver, &returned) => response,
+            () = sink.parts.closed() => return Err(ResponseStreamError::CallerDisconnected),
         };
         let body = match response {
-            Some(Ok(Ok(response))) => passage.begin(response)?,
-            Some(Ok(Err(code))) => return Err(broken(answered_with(&code))),
-            Some(Err(_)) | None => return Err(broken(NO_RESPONSE.into())),
+            Some(Ok(Ok(response))) => sink.send_head(response)?,
+            Some(Ok(Err(code))) => return Err(no_response_error(error_code_message(&code))),
+            Some(Err(_)) | None => return Err(no_response_error(NO_RESPONSE.into())),
         };
-        passage.pass_on(body, &returned).await
+        sink.forward_body(body, &returned).await
     });
     let handler = proxy.wasi_http_incoming_handler();
-    let called = Box::pin(handler.call_handle(&mut *store, request, outparam));
-    let passed = match select(passed, called).await {
-        // The component is dropped.
-        Either::Left((Err(broken), _)) => return Ok(Err(broken)),
-        Either::Left((Ok(()), called)) => {
-            return match timeout(idle_max, called).await {
-                Ok(called) => called.map(Ok),
-                Err(_) => Ok(Err(Broken::GuestIdle(idle_max))),
+    let invocation = Box::pin(handler.call_handle(&mut *store, request, outparam));
+    let forwarded = match select(forwarded, invocation).await {
+        // Returning drops the component.
+        Either::Left((Err(error), _)) => return Ok(Err(error)),
+        Either::Left((Ok(()), invocation)) => {
+            return match timeout(idle_max, invocation).await {
+                Ok(invocation) => invocation.map(Ok),
+                Err(_) => Ok(Err(ResponseStreamError::GuestIdle(idle_max))),
             };
         }
-        Either::Right((called, passed)) => called.map(|()| passed)?,
+        Either::Right((invocation, forwarded)) => invocation.map(|()| forwarded)?,
     };
-    // Everything that the component has sent is here.
+    // All of the component's output is now available.
     returned.store(true, Ordering::Relaxed);
-    end_all(store);
-    Ok(passed.await)
+    drop_resources(store);
+    Ok(forwarded.await)
 }
 
-async fn stream_new(
+async fn stream_p3(
     service: &p3::bindings::Service,
     store: &mut Store<Guest>,
     request: http::Request<IncomingBody>,
-    passage: &mut Passage,
-) -> wasmtime::Result<Result<(), Broken>> {
-    let end = store.run_concurrent(async |accessor| {
+    sink: &mut ResponseSink,
+) -> wasmtime::Result<Result<(), ResponseStreamError>> {
+    let run = store.run_concurrent(async |accessor| {
         let request = accessor.with(|mut store| {
             let view = store.data_mut().http();
             p3::Request::from_http(view.hooks, request).0
         });
         let response = tokio::select! {
             response = service.handle(accessor, request) => response?,
-            () = passage.parts.closed() => return wasmtime::error::Ok(Err(Broken::CallerGone)),
+            () = sink.parts.closed() => return wasmtime::error::Ok(Err(ResponseStreamError::CallerDisconnected)),
         };
         let response = match response {
             Ok(response) => response,
-            Err(code) => return Ok(Err(broken(answered_with(&code)))),
+            Err(code) => return Ok(Err(no_response_error(error_code_message(&code)))),
         };
         let response = accessor.with(|store| response.into_http(store, async { Ok(()) }))?;
-        let passed = match passage.begin(response) {
-            Ok(body) => passage.pass_on(body, &AtomicBool::new(false)).await,
-            Err(broken) => Err(broken),
+        let forwarded = match sink.send_head(response) {
+            Ok(body) => sink.forward_body(body, &AtomicBool::new(false)).await,
+            Err(error) => Err(error),
         };
-        if passed.is_err() {
-            return Ok(passed);
+        if forwarded.is_err() {
+            return Ok(forwarded);
         }
-        let at_rest = poll_fn(|context| accessor.poll_no_interesting_tasks(context));
-        let rested = timeout(passage.idle_max, at_rest).await;
-        Ok(rested.map_err(|_| Broken::GuestIdle(passage.idle_max)))
+        let tasks_done = poll_fn(|context| accessor.poll_no_interesting_tasks(context));
+        let finished = timeout(sink.idle_max, tasks_done).await;
+        Ok(finished.map_err(|_| ResponseStreamError::GuestIdle(sink.idle_max)))
     });
-    end.await?
+    run.await?
 }
 
-impl Passage {
-    /// Ends the transaction, and sends the head of the response with what the call has written.
-    fn begin<B>(&mut self, response: http::Response<B>) -> Result<B, Broken> {
+impl ResponseSink {
+    /// Ends the transaction, and sends the response head together with the call's writes.
+    fn send_head<B>(&mut self, response: http::Response<B>) -> Result<B, ResponseStreamError> {
         let (parts, body) = response.into_parts();
-        let reply = self.bounds.check(head_of(parts)?).map_err(CallError::Limit)?;
-        let transaction = self.stage.close().filter(|_| reply.keeps_writes());
+        let reply = self.limits.check(reply_from_head(parts)?).map_err(CallError::Limit)?;
+        let transaction = self.transaction.close().filter(|_| reply.should_commit());
         self.clock.lift_deadline();
         let writes = transaction.map(Transaction::into_writes).unwrap_or_default();
-        let head = self.head.take().ok_or(Broken::CallerGone)?;
-        head.send(CallEnd { result: Ok(reply), writes }).map_err(|_| Broken::CallerGone)?;
+        let head = self.head.take().ok_or(ResponseStreamError::CallerDisconnected)?;
+        head.send(CallOutput { result: Ok(reply), writes })
+            .map_err(|_| ResponseStreamError::CallerDisconnected)?;
         Ok(body)
     }
 
-    /// Streams a body, part by part, until it ends. Once the component has returned, a part that is not ready
-    /// will never come.
-    async fn pass_on<B>(&self, body: B, returned: &AtomicBool) -> Result<(), Broken>
+    /// Forwards a body frame by frame until it ends. Once the component has returned, a frame that is not
+    /// ready will never arrive.
+    async fn forward_body<B>(&self, body: B, returned: &AtomicBool) -> Result<(), ResponseStreamError>
     where
         B: Body<Data = Bytes>,
         B::Error: std::fmt::Display,
     {
         let mut body = pin!(body);
         loop {
-            let frame = until_over(poll_fn(|context| body.as_mut().poll_frame(context)), returned);
+            let frame = await_unless_returned(poll_fn(|context| body.as_mut().poll_frame(context)), returned);
             let frame = tokio::select! {
-                frame = timeout(self.idle_max, frame) => frame.map_err(|_| Broken::GuestIdle(self.idle_max))?,
-                () = self.parts.closed() => return Err(Broken::CallerGone),
+                frame = timeout(self.idle_max, frame) => frame.map_err(|_| ResponseStreamError::GuestIdle(self.idle_max))?,
+                () = self.parts.closed() => return Err(ResponseStreamError::CallerDisconnected),
             };
             let part = match frame {
-                None => return Err(broken(format!("{UNFINISHED}: the component left it open"))),
-                Some(None) => Part::End,
-                Some(Some(Err(error))) => return Err(broken(format!("{UNFINISHED}: {error}"))),
+                None => {
+                    return Err(no_response_error(format!("{INCOMPLETE_BODY}: the component left it open")));
+                }
+                Some(None) => BodyPart::End,
+                Some(Some(Err(error))) => {
+                    return Err(no_response_error(format!("{INCOMPLETE_BODY}: {error}")));
+                }
                 Some(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(data) => Part::Data(data),
+                    Ok(data) => BodyPart::Data(data),
                     Err(frame) => {
-                        Part::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
+                        BodyPart::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
                     }
                 },
             };
-            let ended = part == Part::End;
+            let is_last = part == BodyPart::End;
             match timeout(self.idle_max, self.parts.send(part)).await {
-                Ok(Ok(())) if ended => return Ok(()),
-                // A body may be of any size, but the time for each part is limited.
-                Ok(Ok(())) => self.clock.count_anew(),
-                Ok(Err(_)) => return Err(Broken::CallerGone),
-                Err(_) => return Err(Broken::CallerIdle(self.idle_max)),
+                Ok(Ok(())) if is_last => return Ok(()),
+                // A body can have any size, so the CPU time limit applies to each part.
+                Ok(Ok(())) => self.clock.reset_usage(),
+                Ok(Err(_)) => return Err(ResponseStreamError::CallerDisconnected),
+                Err(_) => return Err(ResponseStreamError::CallerIdle(self.idle_max)),
             }
         }
     }
 }
 
-/// The result of a future, or nothing if the component has returned and left it open. This poll does not
-/// count against the task's budget, because an exhausted budget would look the same.
-async fn until_over<F: Future>(future: F, returned: &AtomicBool) -> Option<F::Output> {
+/// Awaits `future`, or returns `None` if it is still pending after the component has returned. The poll
+/// bypasses the task's coop budget, because an exhausted budget would look the same.
+async fn await_unless_returned<F: Future>(future: F, returned: &AtomicBool) -> Option<F::Output> {
     use std::task::Poll;
     let mut future = pin!(unconstrained(future));
     poll_fn(|context| match future.as_mut().poll(context) {
@@ -203,6 +212,6 @@ async fn until_over<F: Future>(future: F, returned: &AtomicBool) -> Option<F::Ou
     .await
 }
 
-fn broken(words: String) -> Broken {
-    Broken::Call(CallError::NoResponse(cut(words)))
+fn no_response_error(message: String) -> ResponseStreamError {
+    ResponseStreamError::Call(CallError::NoResponse(truncate(message)))
 }

@@ -1,4 +1,4 @@
-//! `wasi:keyvalue@0.2.0-draft`: cursors are numbers, and there is no compare-and-set.
+//! `wasi:keyvalue@0.2.0-draft`, which has numeric cursors and no compare-and-swap.
 
 use wasmtime::component::Resource;
 
@@ -19,7 +19,7 @@ impl store::HostBucket for Guest {
         bucket: Resource<Bucket>,
         key: String,
     ) -> wasmtime::Result<Result<Option<Vec<u8>>, Error>> {
-        let value = self.value(&bucket, &key)?;
+        let value = self.get_value(&bucket, &key)?;
         Ok(value.map(|value| value.map(Vec::from)).map_err(Error::Other))
     }
 
@@ -37,7 +37,7 @@ impl store::HostBucket for Guest {
     }
 
     fn exists(&mut self, bucket: Resource<Bucket>, key: String) -> wasmtime::Result<Result<bool, Error>> {
-        Ok(self.value(&bucket, &key)?.map(|value| value.is_some()).map_err(Error::Other))
+        Ok(self.get_value(&bucket, &key)?.map(|value| value.is_some()).map_err(Error::Other))
     }
 
     fn list_keys(
@@ -47,14 +47,14 @@ impl store::HostBucket for Guest {
     ) -> wasmtime::Result<Result<KeyResponse, Error>> {
         let last = match cursor.map(|cursor| self.buckets.find_cursor(cursor)).transpose() {
             Ok(last) => last,
-            Err(words) => return Ok(Err(Error::Other(words))),
+            Err(message) => return Ok(Err(Error::Other(message))),
         };
-        let page = match self.keys(&bucket, last.as_deref())? {
+        let page = match self.keys_after(&bucket, last.as_deref())? {
             Ok(page) => page,
-            Err(words) => return Ok(Err(Error::Other(words))),
+            Err(message) => return Ok(Err(Error::Other(message))),
         };
         let last = page.keys.last().filter(|_| page.more);
-        let cursor = last.map(|last| self.buckets.keep_cursor(last));
+        let cursor = last.map(|last| self.buckets.new_cursor(last));
         Ok(Ok(KeyResponse { keys: page.keys, cursor }))
     }
 
@@ -80,7 +80,7 @@ impl batch::Host for Guest {
         bucket: Resource<Bucket>,
         keys: Vec<String>,
     ) -> wasmtime::Result<Result<Vec<Option<(String, Vec<u8>)>>, Error>> {
-        let values = self.values(&bucket, keys)?;
+        let values = self.get_values(&bucket, keys)?;
         let pairs = |values: Vec<(String, Option<Vec<u8>>)>| {
             values.into_iter().map(|(key, value)| Some((key, value?))).collect()
         };

@@ -1,8 +1,8 @@
-//! `wasi:keyvalue@0.2.0-draft2`: cursors are text, numbers have a sign, and a value can be compared and set.
+//! `wasi:keyvalue@0.2.0-draft2`, which has string cursors, signed numbers and compare-and-swap.
 
 use wasmtime::component::Resource;
 
-use super::Keys;
+use super::KeyPage;
 use crate::bindings::shard_handler::wasi::keyvalue0_2_0_draft2::{atomics, batch, store};
 use crate::buckets::{Bucket, Cas};
 use crate::guest::Guest;
@@ -21,7 +21,7 @@ impl store::HostBucket for Guest {
         bucket: Resource<Bucket>,
         key: String,
     ) -> wasmtime::Result<Result<Option<Vec<u8>>, Error>> {
-        let value = self.value(&bucket, &key)?;
+        let value = self.get_value(&bucket, &key)?;
         Ok(value.map(|value| value.map(Vec::from)).map_err(Error::Other))
     }
 
@@ -39,7 +39,7 @@ impl store::HostBucket for Guest {
     }
 
     fn exists(&mut self, bucket: Resource<Bucket>, key: String) -> wasmtime::Result<Result<bool, Error>> {
-        Ok(self.value(&bucket, &key)?.map(|value| value.is_some()).map_err(Error::Other))
+        Ok(self.get_value(&bucket, &key)?.map(|value| value.is_some()).map_err(Error::Other))
     }
 
     /// The cursor is the last key of the previous page, so it never expires.
@@ -48,11 +48,11 @@ impl store::HostBucket for Guest {
         bucket: Resource<Bucket>,
         cursor: Option<String>,
     ) -> wasmtime::Result<Result<KeyResponse, Error>> {
-        let respond = |page: Keys| {
+        let respond = |page: KeyPage| {
             let cursor = page.keys.last().filter(|_| page.more).cloned();
             KeyResponse { keys: page.keys, cursor }
         };
-        Ok(self.keys(&bucket, cursor.as_deref())?.map(respond).map_err(Error::Other))
+        Ok(self.keys_after(&bucket, cursor.as_deref())?.map(respond).map_err(Error::Other))
     }
 
     fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
@@ -71,14 +71,14 @@ impl atomics::Host for Guest {
     }
 
     fn swap(&mut self, cas: Resource<Cas>, value: Vec<u8>) -> wasmtime::Result<Result<(), CasError>> {
-        let cas = self.buckets.forget(cas)?;
-        let failed = |words| CasError::StoreError(Error::Other(words));
+        let cas = self.buckets.take_cas(cas)?;
+        let failed = |message| CasError::StoreError(Error::Other(message));
         match self.is_unchanged(&cas)? {
-            Ok(true) => return Ok(self.change(&cas.space, &cas.key, Some(value))?.map_err(failed)),
+            Ok(true) => return Ok(self.write_value(&cas.space, &cas.key, Some(value))?.map_err(failed)),
             Ok(false) => {}
-            Err(words) => return Ok(Err(failed(words))),
+            Err(message) => return Ok(Err(failed(message))),
         }
-        let newest = self.note(cas.space, cas.key)?;
+        let newest = self.new_cas(cas.space, cas.key)?;
         Ok(Err(newest.map_or_else(failed, CasError::CasFailed)))
     }
 }
@@ -90,18 +90,18 @@ impl atomics::HostCas for Guest {
         key: String,
     ) -> wasmtime::Result<Result<Resource<Cas>, Error>> {
         let space = self.buckets.space(&bucket)?;
-        Ok(self.note(space, key)?.map_err(Error::Other))
+        Ok(self.new_cas(space, key)?.map_err(Error::Other))
     }
 
     fn current(&mut self, cas: Resource<Cas>) -> wasmtime::Result<Result<Option<Vec<u8>>, Error>> {
-        let Cas { space, key, .. } = self.buckets.noted(&cas)?;
+        let Cas { space, key, .. } = self.buckets.get_cas(&cas)?;
         let (space, key) = (space.clone(), key.clone());
-        let value = self.within(|transaction| transaction.get(&space, key.as_bytes()))?;
+        let value = self.with_transaction(|transaction| transaction.get(&space, key.as_bytes()))?;
         Ok(value.map(|value| value.map(Vec::from)).map_err(Error::Other))
     }
 
     fn drop(&mut self, cas: Resource<Cas>) -> wasmtime::Result<()> {
-        self.buckets.forget(cas).map(drop)
+        self.buckets.take_cas(cas).map(drop)
     }
 }
 
@@ -111,7 +111,7 @@ impl batch::Host for Guest {
         bucket: Resource<Bucket>,
         keys: Vec<String>,
     ) -> wasmtime::Result<Result<Vec<(String, Option<Vec<u8>>)>, Error>> {
-        Ok(self.values(&bucket, keys)?.map_err(Error::Other))
+        Ok(self.get_values(&bucket, keys)?.map_err(Error::Other))
     }
 
     fn set_many(

@@ -1,30 +1,30 @@
-//! Admission: accepted components are stored by their digest, others are refused with a reason.
+//! Admission: valid components are stored by digest, and others are rejected with a reason.
 
 use std::fs;
 use std::path::PathBuf;
 
-use shardloom_host::{Compiler, Digest, Host, HostOptions, Limits, LoadError, Refusal, World};
+use shardloom_host::{Compiler, ComponentRejection, Digest, Host, HostOptions, Limits, LoadError, World};
 
-use crate::fixture::{Fixture, ample_time, guest};
-use crate::state::State;
+use crate::fixture::{Fixture, guest, relaxed_limits};
+use crate::state::TestState;
 
-/// A compiler that must not be needed.
+/// Returns a compiler that fails if it is ever run.
 fn no_compiler() -> Compiler {
     Compiler { executable: PathBuf::from("/nonexistent"), arguments: Vec::new() }
 }
 
-fn file(fixture: &Fixture, extension: &str) -> PathBuf {
+fn find_file(fixture: &Fixture, extension: &str) -> PathBuf {
     let mut files =
         fs::read_dir(fixture.directory.path().join("components")).unwrap().map(|entry| entry.unwrap().path());
     files.find(|path| path.extension().is_some_and(|found| found == extension)).unwrap()
 }
 
 #[tokio::test]
-async fn an_admitted_component_is_kept_by_its_digest_across_restarts() {
+async fn admitted_component_survives_restart() {
     let fixture = Fixture::new();
     let bytes = guest("word-count");
     let admitted = fixture.host.admit(&bytes).await.unwrap();
-    assert_eq!(admitted.digest, Digest::of(&bytes));
+    assert_eq!(admitted.digest, Digest::compute(&bytes));
     assert_eq!(admitted.world, World::ShardHandler);
     assert_eq!(admitted.bytes, bytes.len() as u64);
 
@@ -42,21 +42,21 @@ async fn an_admitted_component_is_kept_by_its_digest_across_restarts() {
 }
 
 #[tokio::test]
-async fn a_component_that_is_lost_counts_as_missing_and_its_code_serves_when_it_is_back() {
+async fn lost_component_reuses_compiled_code() {
     let fixture = Fixture::new();
     let bytes = guest("word-count");
     let digest = fixture.host.admit(&bytes).await.unwrap().digest;
-    fs::remove_file(file(&fixture, "wasm")).unwrap();
+    fs::remove_file(find_file(&fixture, "wasm")).unwrap();
     let options = HostOptions::new(fixture.directory.path().join("components"), no_compiler());
     let restarted = Host::new(options).unwrap();
-    // Else it would run here, and no other node could have it.
+    // Otherwise the component would run here, but other nodes could not fetch it.
     assert!(matches!(restarted.handler(&digest).await, Err(LoadError::Unknown(_))));
     restarted.admit(&bytes).await.unwrap();
     restarted.handler(&digest).await.unwrap();
 }
 
 #[tokio::test]
-async fn each_world_is_told_by_its_exports() {
+async fn exports_determine_world() {
     let fixture = Fixture::new();
     for (name, world) in [
         ("word-count", World::ShardHandler),
@@ -72,18 +72,18 @@ async fn each_world_is_told_by_its_exports() {
 }
 
 #[tokio::test]
-async fn what_is_no_component_is_refused_with_the_reason() {
+async fn non_components_are_rejected() {
     let fixture = Fixture::new();
     let core_module = b"\0asm\x01\0\0\0".to_vec();
     let empty_component = b"\0asm\x0d\0\x01\0".to_vec();
     fixture.admit("echo").await;
-    let native = fs::read(file(&fixture, "native")).unwrap();
+    let native = fs::read(find_file(&fixture, "native")).unwrap();
     let elf = native
         .windows(4)
         .position(|bytes| bytes == b"\x7fELF")
         .map(|start| native[start..].to_vec())
         .unwrap();
-    for (bytes, words) in [
+    for (bytes, message) in [
         (core_module, "core WebAssembly module"),
         (empty_component, "implements no supported WIT world"),
         (b"garbage".to_vec(), "not a valid WebAssembly component"),
@@ -92,40 +92,40 @@ async fn what_is_no_component_is_refused_with_the_reason() {
         (native, "not a valid WebAssembly component"),
     ] {
         let error = fixture.host.admit(&bytes).await.unwrap_err();
-        assert!(error.to_string().contains(words), "{error}");
-        assert!(!error.is_retryable() && error.refusal().is_some());
+        assert!(error.to_string().contains(message), "{error}");
+        assert!(!error.is_retryable() && error.rejection().is_some());
     }
     assert_eq!(fixture.host.digests().await.unwrap().len(), 1, "nothing else is kept");
 }
 
 #[tokio::test]
-async fn too_large_a_component_is_refused_before_it_is_read() {
-    let fixture = Fixture::with(|options| options.compile.component_bytes = 1_000);
+async fn oversized_component_is_rejected() {
+    let fixture = Fixture::with_options(|options| options.compile.component_bytes = 1_000);
     let error = fixture.host.admit(&guest("echo")).await.unwrap_err();
-    assert!(matches!(error.refusal(), Some(Refusal::TooLarge { max: 1_000, .. })), "{error:?}");
+    assert!(matches!(error.rejection(), Some(ComponentRejection::TooLarge { max: 1_000, .. })), "{error:?}");
 }
 
 #[tokio::test]
-async fn truncated_and_flipped_components_are_refused_or_harmless() {
+async fn corrupt_components_are_rejected_or_harmless() {
     let fixture = Fixture::new();
     let good = guest("echo");
     for part in 1..12 {
         let error = fixture.host.admit(&good[..good.len() * part / 12]).await.unwrap_err();
-        assert!(error.refusal().is_some(), "{error:?}");
+        assert!(error.rejection().is_some(), "{error:?}");
     }
-    // A fixed sequence of bits, spread over the file.
+    // Flip a fixed sequence of bits spread over the file.
     for step in 0..48_usize {
         let bit = step.wrapping_mul(0x9e37_79b9) % (good.len() * 8);
         let mut bad = good.clone();
         bad[bit / 8] ^= 1 << (bit % 8);
         match fixture.host.admit(&bad).await {
-            Err(error) => assert!(error.refusal().is_some(), "bit {bit}: {error:?}"),
+            Err(error) => assert!(error.rejection().is_some(), "bit {bit}: {error:?}"),
             Ok(admitted) => {
-                // Still WebAssembly: whatever it does, it does it within its limits.
+                // The result is still valid WebAssembly, so whatever it does is confined by its limits.
                 let handler = fixture.host.handler(&admitted.digest).await.unwrap();
                 let limits = Limits { deadline_ms: 100, ..Limits::default() };
                 if let Ok(mut instance) = fixture.instantiate(&handler, &limits).await {
-                    let _ = State::default().call(&mut instance, "k", "", "body").await;
+                    let _ = TestState::default().call(&mut instance, "k", "", "body").await;
                 }
             }
         }
@@ -133,28 +133,28 @@ async fn truncated_and_flipped_components_are_refused_or_harmless() {
 }
 
 #[tokio::test]
-async fn compiled_code_that_is_damaged_is_compiled_again() {
+async fn corrupt_code_is_recompiled() {
     let fixture = Fixture::new();
     let digest = fixture.admit("word-count").await;
-    let path = file(&fixture, "native");
+    let path = find_file(&fixture, "native");
     let mut code = fs::read(&path).unwrap();
     let middle = code.len() / 2;
     code[middle] ^= 1;
     fs::write(&path, &code).unwrap();
     let handler = fixture.host.handler(&digest).await.unwrap();
-    let mut instance = fixture.instantiate(&handler, &ample_time()).await.unwrap();
-    assert_eq!(State::default().ask(&mut instance, "a", "", "").await, "1");
+    let mut instance = fixture.instantiate(&handler, &relaxed_limits()).await.unwrap();
+    assert_eq!(TestState::default().call_ok(&mut instance, "a", "", "").await, "1");
     code[middle] ^= 1;
     assert!(fs::read(&path).unwrap().len() == code.len(), "a good copy is kept again");
 }
 
 #[tokio::test]
-async fn a_component_that_is_damaged_on_disk_is_found_out_and_can_come_again() {
+async fn corrupt_component_is_detected_and_readmitted() {
     let fixture = Fixture::new();
     let digest = fixture.admit("word-count").await;
-    fs::write(file(&fixture, "wasm"), b"damaged").unwrap();
+    fs::write(find_file(&fixture, "wasm"), b"damaged").unwrap();
     assert_eq!(fixture.host.admitted(&digest).await.unwrap(), None);
-    assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Damaged(_))));
+    assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Corrupt(_))));
     assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Unknown(_))));
     assert_eq!(fixture.admit("word-count").await, digest);
     fixture.host.handler(&digest).await.unwrap();

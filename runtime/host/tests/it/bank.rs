@@ -1,13 +1,13 @@
-//! `bank`: money moves, and none comes or goes.
+//! `bank`: transfers conserve the total balance.
 
 use shardloom_host::{Failure, HandlerInstance};
 
 use crate::fixture::Fixture;
-use crate::state::State;
+use crate::state::TestState;
 
-async fn open(state: &State, instance: &mut HandlerInstance, tenant: &str, account: &str, amount: u64) {
+async fn open(state: &TestState, instance: &mut HandlerInstance, tenant: &str, account: &str, amount: u64) {
     let body = format!(r#"{{"account": "{account}", "amount": {amount}}}"#);
-    assert_eq!(state.ask(instance, tenant, "open", &body).await, format!(r#"{{"{account}":{amount}}}"#));
+    assert_eq!(state.call_ok(instance, tenant, "open", &body).await, format!(r#"{{"{account}":{amount}}}"#));
 }
 
 fn transfer(from: &str, to: &str, amount: u64) -> String {
@@ -15,35 +15,35 @@ fn transfer(from: &str, to: &str, amount: u64) -> String {
 }
 
 #[tokio::test]
-async fn money_moves_between_the_accounts_of_a_tenant() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn transfers_within_tenant() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("bank").await;
-    assert_eq!(state.ask(&mut instance, "acme", "balances", "").await, "{}");
+    assert_eq!(state.call_ok(&mut instance, "acme", "balances", "").await, "{}");
     open(&state, &mut instance, "acme", "bob", 0).await;
     open(&state, &mut instance, "acme", "ann", 100).await;
     open(&state, &mut instance, "acm", "eann", 7).await;
-    let moved = state.ask(&mut instance, "acme", "transfer", &transfer("ann", "bob", 30)).await;
+    let moved = state.call_ok(&mut instance, "acme", "transfer", &transfer("ann", "bob", 30)).await;
     assert_eq!(moved, r#"{"ann":70,"bob":30}"#);
-    state.ask(&mut instance, "acme", "transfer", &transfer("bob", "ann", 30)).await;
-    state.ask(&mut instance, "acme", "transfer", &transfer("ann", "bob", 100)).await;
-    assert_eq!(state.ask(&mut instance, "acme", "balances", "").await, r#"{"ann":0,"bob":100}"#);
-    assert_eq!(state.ask(&mut instance, "acm", "balances", "").await, r#"{"eann":7}"#);
+    state.call_ok(&mut instance, "acme", "transfer", &transfer("bob", "ann", 30)).await;
+    state.call_ok(&mut instance, "acme", "transfer", &transfer("ann", "bob", 100)).await;
+    assert_eq!(state.call_ok(&mut instance, "acme", "balances", "").await, r#"{"ann":0,"bob":100}"#);
+    assert_eq!(state.call_ok(&mut instance, "acm", "balances", "").await, r#"{"eann":7}"#);
 }
 
 #[tokio::test]
-async fn what_follows_a_colon_in_the_key_is_the_same_tenant() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn key_prefix_identifies_tenant() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("bank").await;
     open(&state, &mut instance, "acme:ann", "ann", 10).await;
     open(&state, &mut instance, "acme:bob", "bob", 0).await;
-    state.ask(&mut instance, "acme:bob", "transfer", &transfer("ann", "bob", 4)).await;
-    assert_eq!(state.ask(&mut instance, "acme", "balances", "").await, r#"{"ann":6,"bob":4}"#);
+    state.call_ok(&mut instance, "acme:bob", "transfer", &transfer("ann", "bob", 4)).await;
+    assert_eq!(state.call_ok(&mut instance, "acme", "balances", "").await, r#"{"ann":6,"bob":4}"#);
 }
 
 #[tokio::test]
-async fn what_cannot_be_moved_stays() {
+async fn invalid_transfers_change_nothing() {
     const MAX: u64 = (1 << 53) - 1;
-    let (fixture, state) = (Fixture::new(), State::default());
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("bank").await;
     open(&state, &mut instance, "t", "ann", 10).await;
     open(&state, &mut instance, "t", "rich", MAX).await;
@@ -67,7 +67,7 @@ async fn what_cannot_be_moved_stays() {
             Failure::Conflict("there is an account \"ann\" already".into()),
         ),
     ] {
-        assert_eq!(state.refusal(&mut instance, "t", method, &body).await, failure);
+        assert_eq!(state.call_err(&mut instance, "t", method, &body).await, failure);
     }
     for (method, body) in [
         ("transfer", transfer("ann", "ann", 1)),
@@ -83,8 +83,8 @@ async fn what_cannot_be_moved_stays() {
         ("open", r#"{"account": "bob"}"#.to_owned()),
         ("rob", String::new()),
     ] {
-        let refusal = state.refusal(&mut instance, "t", method, &body).await;
-        assert!(matches!(refusal, Failure::Invalid(_)), "{method} {body}: {refusal:?}");
+        let error = state.call_err(&mut instance, "t", method, &body).await;
+        assert!(matches!(error, Failure::Invalid(_)), "{method} {body}: {error:?}");
     }
     assert_eq!(state.rows(), before);
 }

@@ -1,4 +1,4 @@
-//! `by-busy-time`: weights from busy milliseconds.
+//! `by-busy-time`: weights derived from busy time.
 
 use shardloom_host::{ShardLoad, WeigherError};
 
@@ -9,7 +9,7 @@ pub(crate) fn load(shard: u32, busy_ms_per_second: f64) -> ShardLoad {
 }
 
 #[tokio::test]
-async fn weights_follow_the_busy_time() {
+async fn weights_follow_busy_time() {
     let fixture = Fixture::new();
     let weigher = fixture.host.weigher(&fixture.admit("by-busy-time").await).await.unwrap();
     let loads = [load(0, 0.0), load(1, 0.4), load(2, 250.0), load(3, 1_000.0), load(4, f64::INFINITY)];
@@ -18,7 +18,7 @@ async fn weights_follow_the_busy_time() {
 }
 
 #[tokio::test]
-async fn ten_thousand_shards_are_weighed_within_the_fuel() {
+async fn fuel_suffices_for_many_shards() {
     let fixture = Fixture::new();
     let weigher = fixture.host.weigher(&fixture.admit("by-busy-time").await).await.unwrap();
     let loads: Vec<ShardLoad> = (0..10_000).map(|shard| load(shard, f64::from(shard % 100))).collect();
@@ -29,9 +29,9 @@ async fn ten_thousand_shards_are_weighed_within_the_fuel() {
 }
 
 #[tokio::test]
-async fn a_busy_time_that_is_no_number_is_refused_in_words() {
+async fn nan_busy_time_is_rejected() {
     let fixture = Fixture::new();
     let weigher = fixture.host.weigher(&fixture.admit("by-busy-time").await).await.unwrap();
-    let refused = weigher.weigh(&[load(5, f64::NAN)]).await;
-    assert_eq!(refused, Err(WeigherError::Refused("shard 5 is busy NaN ms per second".to_owned())));
+    let result = weigher.weigh(&[load(5, f64::NAN)]).await;
+    assert_eq!(result, Err(WeigherError::Rejected("shard 5 is busy NaN ms per second".to_owned())));
 }

@@ -1,4 +1,4 @@
-//! `by-geohash`, in C: places near each other are together, whichever way they are written.
+//! `by-geohash`, written in C: nearby locations map to the same shard, in either notation.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ async fn function(fixture: &Fixture) -> ShardFunction {
 }
 
 #[tokio::test]
-async fn coordinates_and_geohashes_of_one_cell_are_on_one_shard() {
+async fn same_cell_maps_to_same_shard() {
     let fixture = Fixture::new();
     let function = function(&fixture).await;
     for cell in [
-        // Berlin, Sydney, New York, and where both coordinates are 0.
+        // Berlin, Sydney, New York and the origin.
         ["52.52,13.405", "52.520000,13.404954:courier/7", "+52.5,13.4/x", "u33d", "U33DB2", "u33dc1:stop"],
         ["-33.8688,151.2093", "-33.86,151.21:x", "-33.9,151.2", "r3gx", "r3gx2f/1", "R3GX"],
         ["40.7128,-74.0060", "40.71,-74.01:x", "40.7,-74/y", "dr5r", "dr5regw3", "DR5R:z"],
@@ -31,7 +31,7 @@ async fn coordinates_and_geohashes_of_one_cell_are_on_one_shard() {
 }
 
 #[tokio::test]
-async fn the_ends_of_the_world_belong_to_the_last_cells() {
+async fn extreme_coordinates_map_to_edge_cells() {
     let fixture = Fixture::new();
     let function = function(&fixture).await;
     let shard = |key: &str| function.shard_of(key, 65_536).unwrap();
@@ -41,7 +41,7 @@ async fn the_ends_of_the_world_belong_to_the_last_cells() {
 }
 
 #[tokio::test]
-async fn what_is_no_place_is_spread_by_its_own_hash() {
+async fn non_locations_are_hashed() {
     let fixture = Fixture::new();
     let function = function(&fixture).await;
     let keys = [
@@ -67,7 +67,7 @@ async fn what_is_no_place_is_spread_by_its_own_hash() {
 }
 
 #[tokio::test]
-async fn cells_spread_over_the_shards() {
+async fn cells_spread_evenly() {
     let fixture = Fixture::new();
     let function = function(&fixture).await;
     let mut counts = [0_u32; 16];
@@ -80,13 +80,12 @@ async fn cells_spread_over_the_shards() {
 }
 
 #[tokio::test]
-async fn answers_are_pinned() {
+async fn shards_are_pinned() {
     let fixture = Fixture::new();
     let function = function(&fixture).await;
-    let answers =
-        ["u33d", "r3gx", "s000", "0000", "tenant"].map(|key| function.shard_of(key, 1_024).unwrap());
-    assert_eq!(answers, PINNED, "keys would move: a new answer is a new component");
+    let shards = ["u33d", "r3gx", "s000", "0000", "tenant"].map(|key| function.shard_of(key, 1_024).unwrap());
+    assert_eq!(shards, PINNED, "keys would move: a new answer is a new component");
 }
 
-/// Worked out apart, from the description of the cells and of the hash.
+/// Computed independently from the description of the cells and the hash.
 const PINNED: [u32; 5] = [448, 645, 558, 626, 903];

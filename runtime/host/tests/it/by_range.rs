@@ -1,9 +1,9 @@
-//! `by-range`: keys keep their order.
+//! `by-range`: shards preserve key order.
 
 use crate::fixture::Fixture;
 
 #[tokio::test]
-async fn shards_follow_the_order_of_keys_and_are_below_the_count() {
+async fn shards_follow_key_order() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
     let keys = [
@@ -37,7 +37,7 @@ async fn shards_follow_the_order_of_keys_and_are_below_the_count() {
 }
 
 #[tokio::test]
-async fn keys_that_begin_alike_are_together_and_capitals_make_no_difference() {
+async fn prefixes_group_case_insensitively() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
     let shard = |key: &str| function.shard_of(key, 1_024).unwrap();
@@ -47,13 +47,12 @@ async fn keys_that_begin_alike_are_together_and_capitals_make_no_difference() {
 }
 
 #[tokio::test]
-async fn answers_are_pinned() {
+async fn shards_are_pinned() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
-    let answers = ["", "0", "a", "acme", "m", "zz", "é"].map(|key| function.shard_of(key, 1_024).unwrap());
-    assert_eq!(answers, PINNED, "keys would move: a new answer is a new component");
+    let shards = ["", "0", "a", "acme", "m", "zz", "é"].map(|key| function.shard_of(key, 1_024).unwrap());
+    assert_eq!(shards, PINNED, "keys would move: a new answer is a new component");
 }
 
-/// Worked out apart, from the description: 1,024 times the fraction that the first six letters are in base
-/// 38.
+/// Computed independently from the description: the first six letters as a base-38 fraction, times 1,024.
 const PINNED: [u32; 7] = [0, 26, 296, 306, 619, 995, 1023];

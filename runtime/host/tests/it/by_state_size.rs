@@ -1,4 +1,4 @@
-//! `by-state-size`: weights from bytes.
+//! `by-state-size`: weights derived from state size.
 
 use shardloom_host::ShardLoad;
 
@@ -6,7 +6,7 @@ use crate::by_busy_time::load;
 use crate::fixture::Fixture;
 
 #[tokio::test]
-async fn weights_follow_the_size_of_the_state_in_steps_and_nothing_else() {
+async fn weights_follow_only_state_size() {
     let fixture = Fixture::new();
     let weigher = fixture.host.weigher(&fixture.admit("by-state-size").await).await.unwrap();
     let sizes = [0, 1, 32 << 10, (96 << 10) - 1, 96 << 10, 1 << 20, 256 << 20, u64::MAX];

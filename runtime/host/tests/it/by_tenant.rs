@@ -1,11 +1,11 @@
-//! `by-tenant`: a tenant's keys are on one shard, and tenants spread.
+//! `by-tenant`: each tenant's keys map to one shard, and tenants spread evenly.
 
 use std::collections::BTreeSet;
 
 use crate::fixture::Fixture;
 
 #[tokio::test]
-async fn keys_of_a_tenant_are_on_one_shard() {
+async fn tenant_keys_share_shard() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
     for count in [1, 2, 1024, 10_000, u32::MAX] {
@@ -21,7 +21,7 @@ async fn keys_of_a_tenant_are_on_one_shard() {
 }
 
 #[tokio::test]
-async fn tenants_spread_over_the_shards() {
+async fn tenants_spread_evenly() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
     let mut counts = [0_u32; 16];
@@ -33,18 +33,18 @@ async fn tenants_spread_over_the_shards() {
 }
 
 #[tokio::test]
-async fn answers_are_pinned() {
+async fn shards_are_pinned() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
-    let answers = ["", "acme", "globex:1", "é/2"].map(|key| function.shard_of(key, 1024).unwrap());
-    assert_eq!(answers, PINNED, "keys would move: a new answer is a new component");
+    let shards = ["", "acme", "globex:1", "é/2"].map(|key| function.shard_of(key, 1024).unwrap());
+    assert_eq!(shards, PINNED, "keys would move: a new answer is a new component");
 }
 
-/// Worked out apart, from the description of the hash.
+/// Computed independently from the description of the hash.
 const PINNED: [u32; 4] = [959, 232, 181, 629];
 
 #[tokio::test]
-async fn many_threads_ask_at_once() {
+async fn concurrent_calls_agree() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
     let expected: Vec<u32> = (0..200).map(|key| function.shard_of(&key.to_string(), 1024).unwrap()).collect();

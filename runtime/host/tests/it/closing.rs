@@ -1,13 +1,13 @@
-//! The guest `closing`: accounts that erase themselves.
+//! `closing`: accounts that erase themselves.
 
 use crate::fixture::Fixture;
-use crate::state::State;
+use crate::state::TestState;
 
 #[tokio::test]
-async fn the_state_of_a_shard_is_not_erased() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn erase_requires_object_scope() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("closing").await;
-    let refusal = format!("{:?}", state.refusal(&mut instance, "a", "close", "b").await);
-    assert!(refusal.contains("--state-scope object"), "{refusal}");
+    let failure = format!("{:?}", state.call_err(&mut instance, "a", "close", "b").await);
+    assert!(failure.contains("--state-scope object"), "{failure}");
     assert_eq!(state.rows(), []);
 }

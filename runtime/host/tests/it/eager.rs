@@ -1,14 +1,14 @@
-//! `eager`: there is no state outside of a call.
+//! `eager`: state is not accessible outside a call.
 
 use shardloom_host::InstantiateError;
 
-use crate::fixture::{Fixture, ample_time};
+use crate::fixture::{Fixture, relaxed_limits};
 
 #[tokio::test]
-async fn a_guest_that_reads_state_as_it_starts_is_not_made() {
+async fn state_access_during_startup_traps() {
     let fixture = Fixture::new();
     let handler = fixture.handler("eager").await;
-    match fixture.instantiate(&handler, &ample_time()).await {
+    match fixture.instantiate(&handler, &relaxed_limits()).await {
         Err(InstantiateError::Trap(trap)) => {
             assert_eq!(trap.reason, "state can only be accessed during a call");
         }

@@ -1,15 +1,15 @@
-//! `faulty-table`: tables without end end with the limit.
+//! `faulty-table`: unbounded table growth hits the limit.
 
 use shardloom_host::{CallError, LimitHit};
 
 use crate::fixture::Fixture;
-use crate::state::State;
+use crate::state::TestState;
 
 #[tokio::test]
-async fn a_table_that_grows_without_end_ends_with_the_limit() {
+async fn unbounded_table_hits_limit() {
     let fixture = Fixture::new();
     let mut instance = fixture.instance("faulty-table").await;
-    let ended = State::default().call(&mut instance, "k", "", "").await;
-    assert_eq!(ended, Err(CallError::Limit(LimitHit::Tables(100_000))));
+    let result = TestState::default().call(&mut instance, "k", "", "").await;
+    assert_eq!(result, Err(CallError::Limit(LimitHit::Tables(100_000))));
     assert!(instance.is_dead());
 }

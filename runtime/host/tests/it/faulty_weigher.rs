@@ -1,4 +1,4 @@
-//! `faulty-weigher`: no weights, and a reason.
+//! `faulty-weigher`: each fault returns an error instead of weights.
 
 use shardloom_host::WeigherError;
 
@@ -6,19 +6,19 @@ use crate::by_busy_time::load;
 use crate::fixture::Fixture;
 
 #[tokio::test]
-async fn every_fault_has_its_error_and_the_next_run_is_not_affected() {
-    let fixture = Fixture::with(|options| options.weigher_fuel = 10_000_000);
+async fn faults_do_not_affect_next_run() {
+    let fixture = Fixture::with_options(|options| options.weigher_fuel = 10_000_000);
     let weigher = fixture.host.weigher(&fixture.admit("faulty-weigher").await).await.unwrap();
     let loads: Vec<_> = (0..6).map(|shard| load(shard, 1.0)).collect();
     for shards in 1..=6 {
-        let answer = weigher.weigh(&loads[..shards]).await;
+        let result = weigher.weigh(&loads[..shards]).await;
         match shards {
-            1 => assert!(matches!(answer, Err(WeigherError::Trap(_))), "{answer:?}"),
-            2 => assert_eq!(answer, Err(WeigherError::Fuel(10_000_000))),
-            3 => assert_eq!(answer, Err(WeigherError::Length { weights: 2, shards: 3 })),
-            4 => assert_eq!(answer, Err(WeigherError::Refused("four is too many".to_owned()))),
-            5 => assert_eq!(answer, Err(WeigherError::Range { shard: 0, weight: u32::MAX })),
-            _ => assert_eq!(answer, Ok(vec![7; 6])),
+            1 => assert!(matches!(result, Err(WeigherError::Trap(_))), "{result:?}"),
+            2 => assert_eq!(result, Err(WeigherError::Fuel(10_000_000))),
+            3 => assert_eq!(result, Err(WeigherError::Length { weights: 2, shards: 3 })),
+            4 => assert_eq!(result, Err(WeigherError::Rejected("four is too many".to_owned()))),
+            5 => assert_eq!(result, Err(WeigherError::Range { shard: 0, weight: u32::MAX })),
+            _ => assert_eq!(result, Ok(vec![7; 6])),
         }
     }
 }

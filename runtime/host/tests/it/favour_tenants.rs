@@ -1,4 +1,4 @@
-//! `favour-tenants`: the shards of named tenants weigh more than they use.
+//! `favour-tenants`: the shards of listed tenants get more weight than their load implies.
 
 use shardloom_host::ShardLoad;
 
@@ -6,12 +6,12 @@ use crate::by_busy_time::load;
 use crate::fixture::Fixture;
 
 #[tokio::test]
-async fn the_shards_of_the_tenants_that_are_named_weigh_that_many_times_more() {
+async fn listed_tenants_get_weight_multiplier() {
     let fixture = Fixture::new();
     let weigher = fixture.host.weigher(&fixture.admit("favour-tenants").await).await.unwrap();
     let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
     let shards = 64;
-    // As `tenants.txt` says; the shards are those of `by-tenant`, whatever key of theirs is asked for.
+    // The tenants come from `tenants.txt`. `by-tenant` maps any key of a tenant to the same shard.
     let acme = function.shard_of("acme:orders/17", shards).unwrap();
     let globex = function.shard_of("globex/users", shards).unwrap();
     assert_ne!(acme, globex);
@@ -30,7 +30,7 @@ async fn the_shards_of_the_tenants_that_are_named_weigh_that_many_times_more() {
 }
 
 #[tokio::test]
-async fn a_load_that_is_no_number_counts_as_idle_and_a_huge_one_is_cut() {
+async fn invalid_and_huge_loads_are_clamped() {
     let fixture = Fixture::new();
     let weigher = fixture.host.weigher(&fixture.admit("favour-tenants").await).await.unwrap();
     let loads = [load(0, f64::NAN), load(1, -5.0), load(2, f64::INFINITY)];

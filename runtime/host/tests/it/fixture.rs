@@ -1,4 +1,4 @@
-//! A host in a directory of its own, and guests by name.
+//! A test host in a temporary directory, and helpers to load guests by name.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,29 +8,28 @@ use std::time::{Duration, Instant};
 use shardloom_host::Clock;
 use shardloom_host::Recipients;
 use shardloom_host::{
-    CallError, Compiler, Digest, HandlerInstance, Host, HostOptions, InstantiateError, Limits, LogSink,
-    Outgoing, Place, PreparedHandler, Reply, Request, Setting, SharedLog, SpanSink,
+    CallError, Compiler, Digest, HandlerInstance, Host, HostOptions, InstanceContext, InstanceInfo,
+    InstantiateError, Limits, LogSink, OutgoingHttp, PreparedHandler, Reply, Request, SharedLog, SpanSink,
 };
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use tempfile::TempDir;
 
-/// A host and what goes with it.
+/// A host and the context for its instances.
 pub(crate) struct Fixture {
     pub(crate) host: Host,
-    /// What guests logged, and how many lines were dropped before each.
+    /// The lines that guests logged, each with the number of lines dropped before it.
     pub(crate) lines: Arc<Mutex<Vec<(String, u64)>>>,
     pub(crate) directory: TempDir,
-    /// By whom its guests send requests.
-    pub(crate) outgoing: Option<Arc<dyn Outgoing>>,
-    /// By what its guests' timers are due.
+    /// The sender of the guests' outgoing HTTP requests.
+    pub(crate) outgoing: Option<Arc<dyn OutgoingHttp>>,
+    /// The clock for the guests' timers.
     pub(crate) clock: Clock,
-    /// Whom they may send messages to.
+    /// The workloads that the guests may send messages to.
     pub(crate) recipients: Recipients,
-    /// Where their spans go.
     pub(crate) spans: SpanSink,
 }
 
-/// The bytes of a guest's component.
+/// Reads a guest's component.
 pub(crate) fn guest(name: &str) -> Vec<u8> {
     let directory = std::env::var_os("SHARDLOOM_GUESTS")
         .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/guests"), PathBuf::from);
@@ -43,13 +42,13 @@ pub(crate) fn compiler() -> Compiler {
     Compiler { executable: env!("CARGO_BIN_EXE_shardloom-host-compile").into(), arguments: Vec::new() }
 }
 
-/// A deadline that only a hanging call meets.
-pub(crate) fn far() -> Instant {
+/// Returns a deadline that only a hung call reaches.
+pub(crate) fn far_deadline() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-/// The limits that a workload has by default, but with time enough on the slowest machine.
-pub(crate) fn ample_time() -> Limits {
+/// Returns the default limits, but with enough run time for the slowest machine.
+pub(crate) fn relaxed_limits() -> Limits {
     Limits { deadline_ms: 60_000, ..Limits::default() }
 }
 
@@ -71,10 +70,10 @@ pub(crate) fn text(reply: Result<Reply, CallError>) -> String {
 
 impl Fixture {
     pub(crate) fn new() -> Fixture {
-        Fixture::with(|_| {})
+        Fixture::with_options(|_| {})
     }
 
-    pub(crate) fn with(change: impl FnOnce(&mut HostOptions)) -> Fixture {
+    pub(crate) fn with_options(change: impl FnOnce(&mut HostOptions)) -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let mut options = HostOptions::new(directory.path().join("components"), compiler());
         change(&mut options);
@@ -102,12 +101,12 @@ impl Fixture {
         handler: &PreparedHandler,
         limits: &Limits,
     ) -> Result<HandlerInstance, InstantiateError> {
-        HandlerInstance::instantiate(handler, limits, self.setting(limits)).await
+        HandlerInstance::instantiate(handler, limits, self.context(limits)).await
     }
 
-    /// Where its instances run, and where their lines go.
-    pub(crate) fn setting(&self, limits: &Limits) -> Setting {
-        let place = Place {
+    /// Returns the context for an instance, which logs to `self.lines`.
+    pub(crate) fn context(&self, limits: &Limits) -> InstanceContext {
+        let info = InstanceInfo {
             shard: ShardId(3),
             shard_count: 16,
             epoch: Epoch(7),
@@ -122,24 +121,24 @@ impl Fixture {
             lines.push((format!("{:?} {} {}", line.level, line.context, line.message), line.dropped));
         });
         let log = SharedLog::new(sink, limits);
-        Setting {
-            place,
+        InstanceContext {
+            info,
             config: Arc::new(config),
             log,
             outgoing: self.outgoing.clone(),
             clock: self.clock.clone(),
             recipients: self.recipients.clone(),
-            others: None,
+            gateway: None,
             spans: self.spans.clone(),
         }
     }
 
-    /// An instance with the limits that a workload has by default, and ample time.
+    /// Creates an instance with [`relaxed_limits`].
     pub(crate) async fn instance(&self, name: &str) -> HandlerInstance {
-        self.instance_within(name, ample_time()).await
+        self.instance_with_limits(name, relaxed_limits()).await
     }
 
-    pub(crate) async fn instance_within(&self, name: &str, limits: Limits) -> HandlerInstance {
+    pub(crate) async fn instance_with_limits(&self, name: &str, limits: Limits) -> HandlerInstance {
         self.instantiate(&self.handler(name).await, &limits).await.unwrap()
     }
 }

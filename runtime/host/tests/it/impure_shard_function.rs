@@ -1,13 +1,13 @@
-//! `impure-shard-function`: refused, with the name of what it imports.
+//! `impure-shard-function`: rejected with an error that names its import.
 
-use shardloom_host::{Refusal, World};
+use shardloom_host::{ComponentRejection, World};
 
 use crate::fixture::{Fixture, guest};
 
 #[tokio::test]
-async fn a_shard_function_that_imports_anything_is_refused_by_the_imports_name() {
+async fn shard_function_with_imports_is_rejected() {
     let error = Fixture::new().host.admit(&guest("impure-shard-function")).await.unwrap_err();
-    let Some(Refusal::ImportNotGranted { import, world, .. }) = error.refusal() else {
+    let Some(ComponentRejection::ImportNotGranted { import, world, .. }) = error.rejection() else {
         panic!("{error:?}");
     };
     assert_eq!((import.as_str(), *world), ("shardloom:impure/clock@0.1.0", World::ShardFunction));

@@ -1,69 +1,69 @@
-//! `inventory`, the example: reservations over several items, and ends that come once.
+//! The `inventory` example: multi-item reservations that are confirmed or cancelled exactly once.
 
 use shardloom_host::Failure;
 
 use crate::fixture::Fixture;
-use crate::state::State;
+use crate::state::TestState;
 
 const KEY: &str = "berlin";
 
 #[tokio::test]
-async fn an_order_is_reserved_and_confirmed_once_however_often_it_is_asked() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn reserve_and_confirm_are_idempotent() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("inventory").await;
-    state.ask(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
-    state.ask(&mut instance, KEY, "stock", r#"{"item": "tea", "count": 10}"#).await;
+    state.call_ok(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
+    state.call_ok(&mut instance, KEY, "stock", r#"{"item": "tea", "count": 10}"#).await;
     let order = r#"{"order": "o-1", "items": {"tea": 2, "cup": 1}}"#;
     for _ in 0..3 {
         let reserved = r#"{"state":"reserved","items":{"cup":1,"tea":2}}"#;
-        assert_eq!(state.ask(&mut instance, KEY, "reserve", order).await, reserved);
-        let shown = r#"{"cup":{"free":2,"reserved":1},"tea":{"free":8,"reserved":2}}"#;
-        assert_eq!(state.ask(&mut instance, KEY, "show", "").await, shown);
+        assert_eq!(state.call_ok(&mut instance, KEY, "reserve", order).await, reserved);
+        let stock = r#"{"cup":{"free":2,"reserved":1},"tea":{"free":8,"reserved":2}}"#;
+        assert_eq!(state.call_ok(&mut instance, KEY, "show", "").await, stock);
     }
     for _ in 0..3 {
         let confirmed = r#"{"state":"confirmed","items":{"cup":1,"tea":2}}"#;
-        assert_eq!(state.ask(&mut instance, KEY, "confirm", r#"{"order": "o-1"}"#).await, confirmed);
-        assert_eq!(state.ask(&mut instance, KEY, "reserve", order).await, confirmed);
-        assert_eq!(state.ask(&mut instance, KEY, "order", r#"{"order": "o-1"}"#).await, confirmed);
-        let shown = r#"{"cup":{"free":2,"reserved":0},"tea":{"free":8,"reserved":0}}"#;
-        assert_eq!(state.ask(&mut instance, KEY, "show", "").await, shown);
+        assert_eq!(state.call_ok(&mut instance, KEY, "confirm", r#"{"order": "o-1"}"#).await, confirmed);
+        assert_eq!(state.call_ok(&mut instance, KEY, "reserve", order).await, confirmed);
+        assert_eq!(state.call_ok(&mut instance, KEY, "order", r#"{"order": "o-1"}"#).await, confirmed);
+        let stock = r#"{"cup":{"free":2,"reserved":0},"tea":{"free":8,"reserved":0}}"#;
+        assert_eq!(state.call_ok(&mut instance, KEY, "show", "").await, stock);
     }
-    let late = state.refusal(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
+    let late = state.call_err(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
     assert_eq!(late, Failure::Conflict("order \"o-1\" is already confirmed".to_owned()));
 }
 
 #[tokio::test]
-async fn an_order_that_lacks_one_item_reserves_none() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn reservation_is_all_or_nothing() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("inventory").await;
-    state.ask(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
-    state.ask(&mut instance, KEY, "stock", r#"{"item": "tea", "count": 1}"#).await;
+    state.call_ok(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
+    state.call_ok(&mut instance, KEY, "stock", r#"{"item": "tea", "count": 1}"#).await;
     let before = state.rows();
     let order = r#"{"order": "o-1", "items": {"cup": 1, "tea": 2}}"#;
-    let refusal = state.refusal(&mut instance, KEY, "reserve", order).await;
-    assert_eq!(refusal, Failure::Conflict("not enough \"tea\": 2 requested, 1 available".to_owned()));
+    let failure = state.call_err(&mut instance, KEY, "reserve", order).await;
+    assert_eq!(failure, Failure::Conflict("not enough \"tea\": 2 requested, 1 available".to_owned()));
     assert_eq!(state.rows(), before);
 }
 
 #[tokio::test]
-async fn a_cancelled_order_gives_its_items_back_once() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn cancel_restores_stock_once() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("inventory").await;
-    state.ask(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
-    state.ask(&mut instance, KEY, "reserve", r#"{"order": "o-1", "items": {"cup": 2}}"#).await;
+    state.call_ok(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
+    state.call_ok(&mut instance, KEY, "reserve", r#"{"order": "o-1", "items": {"cup": 2}}"#).await;
     let other =
-        state.refusal(&mut instance, KEY, "reserve", r#"{"order": "o-1", "items": {"cup": 1}}"#).await;
+        state.call_err(&mut instance, KEY, "reserve", r#"{"order": "o-1", "items": {"cup": 1}}"#).await;
     assert_eq!(other, Failure::Conflict("order \"o-1\" already exists with different items".to_owned()));
     for _ in 0..2 {
-        state.ask(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
-        assert_eq!(state.ask(&mut instance, KEY, "show", "").await, r#"{"cup":{"free":3,"reserved":0}}"#);
+        state.call_ok(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
+        assert_eq!(state.call_ok(&mut instance, KEY, "show", "").await, r#"{"cup":{"free":3,"reserved":0}}"#);
     }
-    assert_eq!(state.ask(&mut instance, "berli", "show", "").await, "{}", "another warehouse");
+    assert_eq!(state.call_ok(&mut instance, "berli", "show", "").await, "{}", "another warehouse");
 }
 
 #[tokio::test]
-async fn bad_requests_are_told_what_is_right() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn invalid_requests_are_rejected() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("inventory").await;
     for (method, body) in [
         ("stock", ""),
@@ -75,10 +75,10 @@ async fn bad_requests_are_told_what_is_right() {
         ("confirm", r#"{"id": "o-1"}"#),
         ("sell", ""),
     ] {
-        let refusal = state.refusal(&mut instance, KEY, method, body).await;
-        assert!(matches!(refusal, Failure::Invalid(_)), "{method} {body}: {refusal:?}");
+        let failure = state.call_err(&mut instance, KEY, method, body).await;
+        assert!(matches!(failure, Failure::Invalid(_)), "{method} {body}: {failure:?}");
     }
-    let unknown = state.refusal(&mut instance, KEY, "confirm", r#"{"order": "o-9"}"#).await;
+    let unknown = state.call_err(&mut instance, KEY, "confirm", r#"{"order": "o-9"}"#).await;
     assert_eq!(unknown, Failure::NotFound("order \"o-9\" not found".to_owned()));
     assert!(state.is_empty());
 }

@@ -2,54 +2,54 @@
 
 use shardloom_host::{Failure, Request};
 
-use crate::fixture::{Fixture, far, request};
-use crate::state::State;
+use crate::fixture::{Fixture, far_deadline, request};
+use crate::state::TestState;
 
 #[tokio::test]
-async fn values_are_put_read_and_deleted() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn put_get_and_delete() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv").await;
     let none = Failure::NotFound("\"a\" has no value".to_owned());
-    assert_eq!(state.refusal(&mut instance, "a", "get", "").await, none);
-    assert_eq!(state.ask(&mut instance, "a", "put", "1").await, "");
-    assert_eq!(state.ask(&mut instance, "a", "get", "").await, "1");
-    assert_eq!(state.ask(&mut instance, "a", "delete", "").await, "");
-    assert_eq!(state.ask(&mut instance, "a", "delete", "").await, "");
-    assert_eq!(state.refusal(&mut instance, "a", "get", "").await, none);
+    assert_eq!(state.call_err(&mut instance, "a", "get", "").await, none);
+    assert_eq!(state.call_ok(&mut instance, "a", "put", "1").await, "");
+    assert_eq!(state.call_ok(&mut instance, "a", "get", "").await, "1");
+    assert_eq!(state.call_ok(&mut instance, "a", "delete", "").await, "");
+    assert_eq!(state.call_ok(&mut instance, "a", "delete", "").await, "");
+    assert_eq!(state.call_err(&mut instance, "a", "get", "").await, none);
 }
 
 #[tokio::test]
-async fn any_bytes_are_a_value() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn values_can_be_arbitrary_bytes() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv").await;
     for value in [Vec::new(), (0..=255).collect()] {
         let put = Request { body: value.clone(), ..request("a", "put", "") };
-        state.run(&mut instance, put, far()).await.unwrap();
+        state.run(&mut instance, put, far_deadline()).await.unwrap();
         let found = state.call(&mut instance, "a", "get", "").await.unwrap();
         assert_eq!(found.body, value);
     }
 }
 
 #[tokio::test]
-async fn a_swap_expects_the_value_that_is_there() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn cas_requires_current_value() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv").await;
-    let conflict = |words: &str| Failure::Conflict(words.to_owned());
+    let conflict = |message: &str| Failure::Conflict(message.to_owned());
     let swap = |expect: &str, value: &str| format!(r#"{{"expect": {expect}, "value": "{value}"}}"#);
-    let refusal = state.refusal(&mut instance, "a", "cas", &swap("\"x\"", "1")).await;
-    assert_eq!(refusal, conflict("there is no value"));
-    assert_eq!(state.ask(&mut instance, "a", "cas", &swap("null", "1")).await, "");
+    let failure = state.call_err(&mut instance, "a", "cas", &swap("\"x\"", "1")).await;
+    assert_eq!(failure, conflict("there is no value"));
+    assert_eq!(state.call_ok(&mut instance, "a", "cas", &swap("null", "1")).await, "");
     assert_eq!(
-        state.refusal(&mut instance, "a", "cas", &swap("null", "2")).await,
+        state.call_err(&mut instance, "a", "cas", &swap("null", "2")).await,
         conflict("the value is \"1\"")
     );
-    assert_eq!(state.ask(&mut instance, "a", "cas", &swap("\"1\"", "2")).await, "");
-    assert_eq!(state.ask(&mut instance, "a", "get", "").await, "2");
+    assert_eq!(state.call_ok(&mut instance, "a", "cas", &swap("\"1\"", "2")).await, "");
+    assert_eq!(state.call_ok(&mut instance, "a", "get", "").await, "2");
 }
 
 #[tokio::test]
 async fn bad_requests_are_invalid() {
-    let (fixture, state) = (Fixture::new(), State::default());
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv").await;
     let long = "v".repeat((8 << 20) + 1);
     for (key, method, body) in [
@@ -64,8 +64,8 @@ async fn bad_requests_are_invalid() {
         ("a", "put", &long),
         (&"k".repeat(1_025), "put", "1"),
     ] {
-        let refusal = state.refusal(&mut instance, key, method, body).await;
-        assert!(matches!(refusal, Failure::Invalid(_)), "{method} {body}: {refusal:?}");
+        let failure = state.call_err(&mut instance, key, method, body).await;
+        assert!(matches!(failure, Failure::Invalid(_)), "{method} {body}: {failure:?}");
     }
     assert!(state.is_empty());
 }

@@ -1,24 +1,30 @@
-//! `live`: questions, events and hints, as the host passes them on.
+//! `live`: the host forwards queries, events and ephemeral events.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use shardloom_host::{Ask, CallEnd, HandlerInstance, Others, Purpose, Request, Setting, Unanswered};
+use shardloom_host::{
+    CallOutput, GuestQuery, GuestQueryError, HandlerInstance, InstanceContext, InvocationKind, ObjectGateway,
+    Request,
+};
 use shardloom_objects::feed;
-use shardloom_objects::memory::Rows;
-use shardloom_protocol::live::{Event, ObjectName};
+use shardloom_objects::memory::MemoryState;
+use shardloom_protocol::live::{FeedEvent, ObjectName};
 use shardloom_sharding::ids::{Epoch, ShardId};
 
-use crate::fixture::{Fixture, ample_time};
+use crate::fixture::{Fixture, relaxed_limits};
 
-/// Answers with what was asked, and keeps hints.
+/// Answers each query with a description of it, and records ephemeral events.
 #[derive(Default)]
-struct Echo(Mutex<Vec<String>>);
+struct EchoGateway(Mutex<Vec<String>>);
 
-impl Others for Echo {
-    fn ask(&self, Ask { from, to, method, .. }: Ask) -> BoxFuture<'static, Result<Vec<u8>, Unanswered>> {
+impl ObjectGateway for EchoGateway {
+    fn query(
+        &self,
+        GuestQuery { from, to, method, .. }: GuestQuery,
+    ) -> BoxFuture<'static, Result<Vec<u8>, GuestQueryError>> {
         async move {
             tokio::task::yield_now().await;
             Ok(format!("{} asks {} {} {method}", from.key, to.workload, to.key).into())
@@ -26,33 +32,35 @@ impl Others for Echo {
         .boxed()
     }
 
-    fn hint(&self, _: (ShardId, Epoch), ObjectName { key, .. }: ObjectName, hint: Event) {
-        self.0.lock().unwrap().push(format!("{key} {} {}", hint.topic, hint.data));
+    fn send_ephemeral(&self, _: (ShardId, Epoch), ObjectName { key, .. }: ObjectName, event: FeedEvent) {
+        self.0.lock().unwrap().push(format!("{key} {} {}", event.topic, event.data));
     }
 }
 
-async fn call(echo: &Arc<Echo>, purpose: Purpose, method: &str, body: &str) -> CallEnd {
-    let (fixture, limits) = (Fixture::new(), ample_time());
-    let setting = Setting { others: Some(echo.clone()), ..fixture.setting(&limits) };
+async fn call(echo: &Arc<EchoGateway>, purpose: InvocationKind, method: &str, body: &str) -> CallOutput {
+    let (fixture, limits) = (Fixture::new(), relaxed_limits());
+    let setting = InstanceContext { gateway: Some(echo.clone()), ..fixture.context(&limits) };
     let mut instance =
         HandlerInstance::instantiate(&fixture.handler("live").await, &limits, setting).await.unwrap();
     let request =
         Request { key: "a".into(), method: method.into(), body: body.into(), purpose, ..Request::default() };
-    instance.call(request, Instant::now() + Duration::from_secs(60), Arc::new(Rows::default())).await
+    instance.call(request, Instant::now() + Duration::from_secs(60), Arc::new(MemoryState::default())).await
 }
 
 #[tokio::test]
-async fn a_call_asks_hints_and_publishes_and_a_question_does_none_of_it() {
+async fn queries_cannot_query_or_publish() {
     let echo = Arc::default();
-    let asked = call(&echo, Purpose::Call, "ask", "- b get").await;
-    assert_eq!(asked.result.unwrap().body, b"a asks tested b get");
-    assert!(call(&echo, Purpose::Call, "publish", "said hello").await.writes.iter().any(feed::is_staged));
-    assert_eq!(call(&echo, Purpose::Call, "hint", "soon 1").await.writes, []);
-    let asked = call(&echo, Purpose::Question, "ask", "- b get").await.result.unwrap();
-    assert!(String::from_utf8_lossy(&asked.body).contains("`ask` is not allowed"));
+    let output = call(&echo, InvocationKind::Call, "ask", "- b get").await;
+    assert_eq!(output.result.unwrap().body, b"a asks tested b get");
+    assert!(
+        call(&echo, InvocationKind::Call, "publish", "said hello").await.writes.iter().any(feed::is_staged)
+    );
+    assert_eq!(call(&echo, InvocationKind::Call, "hint", "soon 1").await.writes, []);
+    let output = call(&echo, InvocationKind::ClientQuery, "ask", "- b get").await.result.unwrap();
+    assert!(String::from_utf8_lossy(&output.body).contains("`ask` is not allowed"));
     for method in ["publish", "hint"] {
-        let refused = call(&echo, Purpose::Question, method, "soon 2").await.result.unwrap_err();
-        assert!(refused.to_string().contains(&format!("`{method}` is not allowed")), "{refused}");
+        let error = call(&echo, InvocationKind::ClientQuery, method, "soon 2").await.result.unwrap_err();
+        assert!(error.to_string().contains(&format!("`{method}` is not allowed")), "{error}");
     }
     assert_eq!(*echo.0.lock().unwrap(), ["a soon 1"]);
 }

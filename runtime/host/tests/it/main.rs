@@ -1,6 +1,6 @@
-//! The host with real guests, real child processes and a real disk.
+//! Tests of the host with real guests, child processes and disk.
 //!
-//! Each guest has a file of its own here, and `every_guest_has_a_test` holds the modules against `guests/`.
+//! Each guest has its own module. `every_guest_has_a_test` checks the module list against `guests/`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -54,8 +54,9 @@ fn every_guest_has_a_test() {
         let module = format!("\nmod {};\n", guest.replace('-', "_"));
         assert!(modules.contains(&module), "the guest {guest} needs a module here with its tests");
     }
-    // Those in Python and JavaScript have their tests beside them: to compile Python takes longer than all of
-    // these, and not every machine that builds has Node.js. The client is tested with a cluster.
+    // The Python and JavaScript examples keep their tests in their own directories, because compiling Python
+    // takes longer than this whole suite, and not every build machine has Node.js. The client is tested
+    // against a cluster.
     let examples = [
         "board",
         "booking",
@@ -69,7 +70,7 @@ fn every_guest_has_a_test() {
     assert_eq!(directories("examples"), examples, "an example needs one too");
 }
 
-/// The names of the directories in a directory of the repository, sorted.
+/// Returns the sorted names of the subdirectories of a repository directory.
 fn directories(name: &str) -> Vec<String> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     let mut names: Vec<String> = std::fs::read_dir(format!("{directory}/{name}"))

@@ -1,19 +1,19 @@
-//! `needs-clock`: refused, with the import's name, unless it may lack that.
+//! `needs-clock`: rejected with an error that names the import, unless missing imports are allowed.
 
-use shardloom_host::{CallError, Refusal, World};
+use shardloom_host::{CallError, ComponentRejection, World};
 
-use crate::fixture::{Fixture, ample_time, guest};
-use crate::state::State;
+use crate::fixture::{Fixture, guest, relaxed_limits};
+use crate::state::TestState;
 
 #[tokio::test]
-async fn an_import_that_is_not_granted_is_refused_by_name() {
+async fn unavailable_import_is_rejected() {
     let fixture = Fixture::new();
     let error = fixture.host.admit(&guest("needs-clock")).await.unwrap_err();
     assert!(!error.is_retryable());
     assert!(
         matches!(
-            error.refusal(),
-            Some(Refusal::ImportNotGranted { import, world: World::ShardHandler, .. })
+            error.rejection(),
+            Some(ComponentRejection::ImportNotGranted { import, world: World::ShardHandler, .. })
                 if import == "shardloom:needs-clock/clock"
         ),
         "{error:?}"
@@ -27,20 +27,20 @@ async fn an_import_that_is_not_granted_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_workload_that_may_lack_an_import_runs_until_it_calls_that() {
+async fn allowed_missing_import_traps_when_called() {
     let fixture = Fixture::new();
     let admitted = fixture.host.admit_with_missing_imports(&guest("needs-clock")).await.unwrap();
-    // That it is here lets nobody else in.
-    assert!(fixture.host.admit(&guest("needs-clock")).await.unwrap_err().refusal().is_some());
+    // A strict admission still fails, even though the component is already stored.
+    assert!(fixture.host.admit(&guest("needs-clock")).await.unwrap_err().rejection().is_some());
     let handler = fixture.host.handler(&admitted.digest).await.unwrap();
-    let mut instance = fixture.instantiate(&handler, &ample_time()).await.unwrap();
-    match State::default().call(&mut instance, "k", "", "").await {
+    let mut instance = fixture.instantiate(&handler, &relaxed_limits()).await.unwrap();
+    match TestState::default().call(&mut instance, "k", "", "").await {
         Err(CallError::Trap(trap)) => {
             assert!(trap.reason.contains("`shardloom:needs-clock/clock#now`"), "{}", trap.reason);
         }
         other => panic!("{other:?}"),
     }
-    // What places keys gets nothing that it could not have.
+    // Shard functions cannot have missing imports.
     let impure = fixture.host.admit_with_missing_imports(&guest("impure-shard-function")).await;
-    assert!(impure.unwrap_err().refusal().is_some());
+    assert!(impure.unwrap_err().rejection().is_some());
 }

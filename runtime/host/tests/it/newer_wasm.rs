@@ -1,5 +1,5 @@
-//! What components of other hosts bring: exceptions and garbage collection, which are bounded as other memory is, and older
-//! drafts of interfaces.
+//! Features of components built for other hosts: exceptions, garbage collection (limited like other memory)
+//! and older interface drafts.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -8,10 +8,10 @@ use shardloom_host::{CallError, HandlerInstance, Limits, SpanSink};
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
-use crate::fixture::{Fixture, far, request, text};
-use crate::state::State;
+use crate::fixture::{Fixture, far_deadline, request, text};
+use crate::state::TestState;
 
-/// Older drafts, as other hosts have linked them.
+/// Older drafts that other hosts have linked.
 const DRAFTS: [&str; 3] = [
     "package wasi:config@0.2.0-draft;
      interface runtime {
@@ -25,7 +25,7 @@ const DRAFTS: [&str; 3] = [
      }",
     TRACING,
 ];
-/// What is called of `wasi:otel`, with all its types.
+/// The `wasi:otel` functions that the tests call, with all their types.
 const TRACING: &str = "package wasi:otel@0.2.0-rc.1;
     interface types {
         record key-value { key: string, value: string }
@@ -63,8 +63,9 @@ const WORLD: &str = "package test:guest;
         import wasi:random/random@0.3.0;
     }";
 
-/// A handler that answers with so many bytes from 1024 on as this makes of a call.
-fn handler(declarations: &str, answer: &str) -> Vec<u8> {
+/// Builds a handler whose reply is the bytes at address 1024. The code in the second argument runs on each
+/// call and returns the length of the reply.
+fn handler(declarations: &str, body: &str) -> Vec<u8> {
     let text = format!(
         r#"(module
             {declarations}
@@ -77,7 +78,7 @@ fn handler(declarations: &str, answer: &str) -> Vec<u8> {
                 (local.set $at (i32.and (i32.add (global.get $free) (i32.const 7)) (i32.const -8)))
                 (global.set $free (i32.add (local.get $at) (local.get 3)))
                 (local.get $at))
-            (func $answer (result i32) {answer})
+            (func $answer (result i32) {body})
             (func (export "shardloom:shard/handler@0.1.0#handle")
                 (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32)
                 ;; The reply in the canonical form: no failure, no headers, the body.
@@ -106,28 +107,31 @@ async fn instance(fixture: &Fixture, component: &[u8], limits: &Limits) -> Handl
 }
 
 #[tokio::test]
-async fn a_guest_catches_its_own_exceptions() {
+async fn guest_catches_exceptions() {
     let fixture = Fixture::new();
     let types = "(tag $thrown (param i32))";
-    let answer = "(block $caught (result i32)
+    let body = "(block $caught (result i32)
         (try_table (catch $thrown $caught) (throw $thrown (i32.const 6)))
         (i32.const 0))";
-    let mut instance = instance(&fixture, &handler(types, answer), &Limits::default()).await;
-    assert_eq!(text(State::default().run(&mut instance, request("k", "", ""), far()).await), "caught");
+    let mut instance = instance(&fixture, &handler(types, body), &Limits::default()).await;
+    assert_eq!(
+        text(TestState::default().run(&mut instance, request("k", "", ""), far_deadline()).await),
+        "caught"
+    );
 }
 
 #[tokio::test]
-async fn handlers_that_need_the_asynchronous_engine_run_beside_those_that_do_not() {
+async fn sync_and_async_engines_coexist() {
     let fixture = Fixture::new();
     let random = r#"(import "wasi:random/random@0.3.0" "get-random-u64" (func $random (result i64)))"#;
     let set = r#"(import "$root" "[waitable-set-new]" (func $set (result i32)))"#;
     for (imports, call) in [("", ""), (random, "(drop (call $random))"), (set, "(drop (call $set))")] {
         let component = handler(imports, &format!("{call} (i32.const 6)"));
-        // The second one finds the code on the disk.
+        // The second iteration loads the code from disk.
         for _ in 0..2 {
             let mut instance = instance(&fixture, &component, &Limits::default()).await;
-            let answer = State::default().run(&mut instance, request("k", "", ""), far()).await;
-            assert_eq!(text(answer), "caught", "{imports}");
+            let reply = TestState::default().run(&mut instance, request("k", "", ""), far_deadline()).await;
+            assert_eq!(text(reply), "caught", "{imports}");
         }
     }
     let files = std::fs::read_dir(fixture.directory.path().join("components")).unwrap();
@@ -138,44 +142,47 @@ async fn handlers_that_need_the_asynchronous_engine_run_beside_those_that_do_not
 }
 
 #[tokio::test]
-async fn objects_count_as_memory_of_the_guest() {
+async fn gc_objects_count_toward_memory_limit() {
     let fixture = Fixture::new();
     let types = "(type $node (struct (field (ref null $node)) (field i64)))";
-    let answer = "(local $list (ref null $node))
+    let body = "(local $list (ref null $node))
         (loop $on
             (local.set $list (struct.new $node (local.get $list) (i64.const 1)))
             (br $on))
         (i32.const 0)";
     let limits = Limits { memory_bytes: 32 << 20, deadline_ms: 60_000, ..Limits::default() };
-    let mut instance = instance(&fixture, &handler(types, answer), &limits).await;
-    let ended = State::default().run(&mut instance, request("k", "", ""), far()).await;
-    assert!(matches!(ended, Err(CallError::Limit(_))), "{ended:?}");
+    let mut instance = instance(&fixture, &handler(types, body), &limits).await;
+    let result = TestState::default().run(&mut instance, request("k", "", ""), far_deadline()).await;
+    assert!(matches!(result, Err(CallError::Limit(_))), "{result:?}");
 }
 
 #[tokio::test]
-async fn older_drafts_of_settings_and_log_are_linked() {
+async fn older_config_and_logging_drafts_link() {
     let fixture = Fixture::new();
     let imports = r#"(import "wasi:config/runtime@0.2.0-draft" "get" (func $get (param i32 i32 i32)))
         (import "wasi:logging/logging" "log" (func $log (param i32 i32 i32 i32 i32)))"#;
-    // The setting is a result with an option with a string.
-    let answer = "(call $get (i32.const 2048) (i32.const 6) (i32.const 64))
+    // `get` returns a `result<option<string>>`.
+    let body = "(call $get (i32.const 2048) (i32.const 6) (i32.const 64))
         (call $log (i32.const 3) (i32.const 2048) (i32.const 6) (i32.load (i32.const 72)) (i32.load (i32.const 76)))
         (memory.copy (i32.const 1024) (i32.load (i32.const 72)) (i32.load (i32.const 76)))
         (i32.load (i32.const 76))";
-    let mut instance = instance(&fixture, &handler(imports, answer), &Limits::default()).await;
-    assert_eq!(text(State::default().run(&mut instance, request("k", "", ""), far()).await), "blue");
+    let mut instance = instance(&fixture, &handler(imports, body), &Limits::default()).await;
+    assert_eq!(
+        text(TestState::default().run(&mut instance, request("k", "", ""), far_deadline()).await),
+        "blue"
+    );
     assert_eq!(fixture.lines.lock().unwrap()[0].0, "Warn colour blue");
 }
 
 #[tokio::test]
-async fn a_guest_adds_spans_to_the_trace_of_its_call_and_only_so_many() {
+async fn guest_spans_are_recorded_and_limited() {
     let (mut fixture, seen) = (Fixture::new(), Arc::new(Mutex::new(Vec::new())));
-    let taken = Arc::clone(&seen);
-    fixture.spans = SpanSink::new(move |span| taken.lock().unwrap().push(span));
-    // The record of a span has too many fields for parameters of its own, and is given by its address.
+    let recorded = Arc::clone(&seen);
+    fixture.spans = SpanSink::new(move |span| recorded.lock().unwrap().push(span));
+    // A span record has too many fields to be flattened into parameters, so it is passed by pointer.
     let imports = r#"(import "wasi:otel/tracing@0.2.0-rc.1" "on-end" (func $end (param i32)))
         (import "wasi:otel/tracing@0.2.0-rc.1" "current-span-context" (func $context (param i32)))"#;
-    let answer = "(local $left i32)
+    let body = "(local $left i32)
         (call $context (i32.const 4096))
         ;; The context of the span is that of the call; its name is the setting's.
         (memory.copy (i32.const 4224) (i32.const 4096) (i32.const 28))
@@ -187,12 +194,12 @@ async fn a_guest_adds_spans_to_the_trace_of_its_call_and_only_so_many() {
             (br_if $on (local.tee $left (i32.sub (local.get $left) (i32.const 1)))))
         (memory.copy (i32.const 1024) (i32.load (i32.const 4096)) (i32.const 32))
         (i32.const 32)";
-    let mut instance = instance(&fixture, &handler(imports, answer), &Limits::default()).await;
+    let mut instance = instance(&fixture, &handler(imports, body), &Limits::default()).await;
     let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
     let traceparent = format!("00-{trace}-00f067aa0ba902b7-01");
     let mut request = request("k", "", "");
     request.headers.push(("traceparent".to_owned(), traceparent.clone()));
-    assert_eq!(text(State::default().run(&mut instance, request, far()).await), trace);
+    assert_eq!(text(TestState::default().run(&mut instance, request, far_deadline()).await), trace);
     let seen = seen.lock().unwrap();
     assert_eq!(seen.len(), 128);
     let span = &seen[0];

@@ -1,16 +1,16 @@
-//! `scripted`: what a transaction sees and leaves, scans above all.
+//! `scripted`: the reads, scans and writes of a transaction.
 
 use bytes::Bytes;
 use shardloom_host::{HandlerInstance, Limits, SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 
-use crate::fixture::{Fixture, ample_time};
-use crate::state::State;
+use crate::fixture::{Fixture, relaxed_limits};
+use crate::state::TestState;
 
-/// Runs a script, a step a line, and compares the answers.
-async fn check(state: &State, instance: &mut HandlerInstance, script: &[(&str, &str)]) {
+/// Runs a script with one step per line, and checks the output of each step.
+async fn check(state: &TestState, instance: &mut HandlerInstance, script: &[(&str, &str)]) {
     let (steps, expected): (Vec<&str>, Vec<&str>) = script.iter().copied().unzip();
-    let said = state.ask(instance, "k", "", &steps.join("\n")).await;
-    assert_eq!(said.lines().collect::<Vec<_>>(), expected);
+    let output = state.call_ok(instance, "k", "", &steps.join("\n")).await;
+    assert_eq!(output.lines().collect::<Vec<_>>(), expected);
 }
 
 fn row(key: &str, value: &str) -> (Vec<u8>, Vec<u8>) {
@@ -18,8 +18,8 @@ fn row(key: &str, value: &str) -> (Vec<u8>, Vec<u8>) {
 }
 
 #[tokio::test]
-async fn a_call_reads_its_own_writes() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn call_reads_its_own_writes() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("scripted").await;
     state.fill([row("kept", "old")]);
     let script = [
@@ -40,20 +40,20 @@ async fn a_call_reads_its_own_writes() {
 }
 
 #[tokio::test]
-async fn what_a_call_leaves_is_sorted_and_each_key_is_there_once() {
+async fn writes_are_sorted_and_deduplicated() {
     let fixture = Fixture::new();
     let mut instance = fixture.instance("scripted").await;
     let script = "set c 1\nset a 1\nset c 2\ndelete b\nset a 3";
     let request = crate::fixture::request("k", "", script);
-    let end = instance.call(request, crate::fixture::far(), State::default().view()).await;
+    let output = instance.call(request, crate::fixture::far_deadline(), TestState::default().view()).await;
     let writes: Vec<(&[u8], Option<&[u8]>)> =
-        end.writes.iter().map(|write| (&write.key[..], write.value.as_deref())).collect();
+        output.writes.iter().map(|write| (&write.key[..], write.value.as_deref())).collect();
     assert_eq!(writes, [(&b"\0a"[..], Some(&b"3"[..])), (b"\0b", None), (b"\0c", Some(b"2"))]);
 }
 
 #[tokio::test]
-async fn a_scan_lays_the_calls_writes_over_the_state() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn scan_merges_uncommitted_writes() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("scripted").await;
     state.fill(["b", "d", "f", "h"].map(|key| row(key, "old")));
     let script = [
@@ -79,19 +79,19 @@ async fn a_scan_lays_the_calls_writes_over_the_state() {
 }
 
 #[tokio::test]
-async fn a_scan_goes_on_past_all_that_the_call_deleted() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn scan_skips_deleted_rows() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("scripted").await;
     state.fill((0..300).map(|key| row(&format!("{key:03}"), "old")));
     let mut steps: Vec<String> = (0..299).map(|key| format!("delete {key:03}")).collect();
     steps.push("scan - - 2".to_owned());
-    let said = state.ask(&mut instance, "k", "", &steps.join("\n")).await;
-    assert_eq!(said.lines().last(), Some("299=old"));
+    let output = state.call_ok(&mut instance, "k", "", &steps.join("\n")).await;
+    assert_eq!(output.lines().last(), Some("299=old"));
 }
 
 #[tokio::test]
-async fn a_scan_is_bounded_in_rows() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn scan_has_row_limit() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("scripted").await;
     let rows = 2 * SCAN_ROWS_MAX + 500;
     state.fill((0..rows).map(|key| row(&format!("{key:05}"), "")));
@@ -100,22 +100,22 @@ async fn a_scan_is_bounded_in_rows() {
 }
 
 #[tokio::test]
-async fn a_scan_is_bounded_in_bytes() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn scan_has_byte_limit() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("scripted").await;
     let value = "v".repeat(40_000);
     state.fill((0..60).map(|key| row(&format!("{key:02}"), &value)));
-    // The row that reaches the bound is the last one; a row has a byte of layout too.
-    let rows_a_page = SCAN_BYTES_MAX.div_ceil(40_003);
-    let walked = format!("60 keys in {} pages", 60_usize.div_ceil(rows_a_page));
+    // The row that reaches the limit ends the page. Each row also has a one-byte layout prefix.
+    let rows_per_page = SCAN_BYTES_MAX.div_ceil(40_003);
+    let walked = format!("60 keys in {} pages", 60_usize.div_ceil(rows_per_page));
     check(&state, &mut instance, &[("walk 4000000000", &walked)]).await;
 }
 
 #[tokio::test]
-async fn a_refused_write_leaves_the_call_as_it_was() {
-    let (fixture, state) = (Fixture::new(), State::default());
-    let limits = Limits { changes: 2, value_bytes: 10, ..ample_time() };
-    let mut instance = fixture.instance_within("scripted", limits).await;
+async fn rejected_write_has_no_effect() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let limits = Limits { changes: 2, value_bytes: 10, ..relaxed_limits() };
+    let mut instance = fixture.instance_with_limits("scripted", limits).await;
     let too_large = "too-large: the value has 11 bytes; value_bytes allows 10";
     let too_many = "too-large: this call changes too many rows; the `changes` limit is 2";
     let script = [
@@ -125,7 +125,7 @@ async fn a_refused_write_leaves_the_call_as_it_was() {
         ("set b 1", "ok"),
         ("set c 1", too_many),
         ("delete c", too_many),
-        // A key that the call has changed already may change again.
+        // Rewriting a key that the call already changed is allowed.
         ("set a 2", "ok"),
         ("delete b", "ok"),
         ("scan - - 10", "a=2"),
@@ -135,10 +135,10 @@ async fn a_refused_write_leaves_the_call_as_it_was() {
 }
 
 #[tokio::test]
-async fn bytes_that_a_call_overwrites_count_once() {
-    let (fixture, state) = (Fixture::new(), State::default());
-    let limits = Limits { batch_bytes: 100, ..ample_time() };
-    let mut instance = fixture.instance_within("scripted", limits).await;
+async fn overwritten_bytes_count_once() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let limits = Limits { batch_bytes: 100, ..relaxed_limits() };
+    let mut instance = fixture.instance_with_limits("scripted", limits).await;
     let over = "too-large: this call's changes total 102 bytes; batch_bytes allows 100";
     let script = [
         ("set-bytes a 80", "ok"),
@@ -152,12 +152,12 @@ async fn bytes_that_a_call_overwrites_count_once() {
 }
 
 #[tokio::test]
-async fn near_the_quota_what_is_replaced_is_weighed() {
-    let (fixture, state) = (Fixture::new(), State::default());
-    // Rows of 10 bytes: one of layout, one of key, eight of value.
+async fn quota_accounts_for_replaced_values() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    // Each row is 10 bytes: a one-byte layout prefix, a one-byte key and an eight-byte value.
     state.fill(["a", "b", "c"].map(|key| row(key, "12345678")));
-    let limits = Limits { state_bytes: 35, ..ample_time() };
-    let mut instance = fixture.instance_within("scripted", limits).await;
+    let limits = Limits { state_bytes: 35, ..relaxed_limits() };
+    let mut instance = fixture.instance_with_limits("scripted", limits).await;
     let script = [
         ("set-bytes a 8", "ok"),
         ("set-bytes b 13", "ok"),
@@ -173,11 +173,11 @@ async fn near_the_quota_what_is_replaced_is_weighed() {
 }
 
 #[tokio::test]
-async fn a_state_over_a_lowered_quota_may_shrink() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn state_over_quota_can_shrink() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     state.fill(["a", "b"].map(|key| row(key, "12345678")));
-    let limits = Limits { state_bytes: 5, ..ample_time() };
-    let mut instance = fixture.instance_within("scripted", limits).await;
+    let limits = Limits { state_bytes: 5, ..relaxed_limits() };
+    let mut instance = fixture.instance_with_limits("scripted", limits).await;
     let script = [
         ("set-bytes a 9", "quota-exceeded"),
         ("set-bytes a 8", "ok"),
@@ -190,13 +190,13 @@ async fn a_state_over_a_lowered_quota_may_shrink() {
 }
 
 #[tokio::test]
-async fn the_view_is_let_go_of_when_the_call_ends() {
+async fn view_is_released_after_call() {
     let fixture = Fixture::new();
     for script in ["get a", "fail", "trap"] {
         let mut instance = fixture.instance("scripted").await;
-        let view = State::default().view();
+        let view = TestState::default().view();
         let request = crate::fixture::request("k", "", script);
-        let _ = instance.call(request, crate::fixture::far(), std::sync::Arc::clone(&view)).await;
+        let _ = instance.call(request, crate::fixture::far_deadline(), std::sync::Arc::clone(&view)).await;
         assert_eq!(std::sync::Arc::strong_count(&view), 1, "{script}");
     }
 }

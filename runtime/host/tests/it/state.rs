@@ -1,5 +1,4 @@
-//! A shard's state in a map, as a node's replica would have it: calls see it, and what they leave goes into
-//! it.
+//! An in-memory stand-in for a replica's state. Calls read from it, and their writes are applied to it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,30 +7,30 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use shardloom_host::{
-    CallEnd, CallError, Failure, HandlerInstance, Reply, Request, StateError, StateView, Write,
+    CallError, CallOutput, Failure, HandlerInstance, Reply, Request, StateError, StateView, Write,
 };
 
-use crate::fixture::{far, request, text};
+use crate::fixture::{far_deadline, request, text};
 
 type Rows = BTreeMap<Bytes, Bytes>;
 
 /// One workload's state on one shard.
 #[derive(Clone, Default)]
-pub(crate) struct State(Arc<Mutex<Arc<Rows>>>);
+pub(crate) struct TestState(Arc<Mutex<Arc<Rows>>>);
 
 /// The state as of the start of a call.
 struct Snapshot(Arc<Rows>);
 
-/// A state on a broken disk.
-pub(crate) struct Broken;
+/// A state view whose reads always fail, as on a broken disk.
+pub(crate) struct FailingState;
 
-impl State {
+impl TestState {
     pub(crate) fn view(&self) -> Arc<dyn StateView> {
         Arc::new(Snapshot(Arc::clone(&self.0.lock().unwrap())))
     }
 
     pub(crate) fn apply(&self, writes: &[Write]) {
-        assert!(writes.is_sorted_by(|one, other| one.key < other.key), "sorted, each key once");
+        assert!(writes.is_sorted_by(|a, b| a.key < b.key), "sorted, each key once");
         let mut rows = self.0.lock().unwrap();
         let rows = Arc::make_mut(&mut rows);
         for Write { key, value } in writes {
@@ -42,14 +41,14 @@ impl State {
         }
     }
 
-    /// Puts rows in place for a test; keys as the guest's `store` has them.
+    /// Inserts rows. The keys are as the guest's `store` sees them.
     pub(crate) fn fill(&self, rows: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) {
         let write = |(key, value): (Vec<u8>, Vec<u8>)| Write {
             key: [&[0], &key[..]].concat().into(),
             value: Some(value.into()),
         };
         let mut writes: Vec<Write> = rows.into_iter().map(write).collect();
-        writes.sort_by(|one, other| one.key.cmp(&other.key));
+        writes.sort_by(|a, b| a.key.cmp(&b.key));
         self.apply(&writes);
     }
 
@@ -62,14 +61,14 @@ impl State {
         self.rows().is_empty()
     }
 
-    /// Runs a call and keeps what it leaves; a call without a reply leaves nothing.
+    /// Runs a call and applies its writes. Asserts that a call without a reply has no writes.
     pub(crate) async fn run(
         &self,
         instance: &mut HandlerInstance,
         request: Request,
         deadline: Instant,
     ) -> Result<Reply, CallError> {
-        let CallEnd { result, writes } = instance.call(request, deadline, self.view()).await;
+        let CallOutput { result, writes } = instance.call(request, deadline, self.view()).await;
         assert!(result.is_ok() || writes.is_empty(), "{result:?} leaves {writes:?}");
         self.apply(&writes);
         result
@@ -82,11 +81,11 @@ impl State {
         method: &str,
         body: &str,
     ) -> Result<Reply, CallError> {
-        self.run(instance, request(key, method, body), far()).await
+        self.run(instance, request(key, method, body), far_deadline()).await
     }
 
-    /// A call that is expected to be refused.
-    pub(crate) async fn refusal(
+    /// Runs a call that the guest must reject, and returns the failure.
+    pub(crate) async fn call_err(
         &self,
         instance: &mut HandlerInstance,
         key: &str,
@@ -99,8 +98,8 @@ impl State {
         }
     }
 
-    /// A call that is expected to be answered with text.
-    pub(crate) async fn ask(
+    /// Runs a call that must succeed, and returns the reply as text.
+    pub(crate) async fn call_ok(
         &self,
         instance: &mut HandlerInstance,
         key: &str,
@@ -140,7 +139,7 @@ impl StateView for Snapshot {
     }
 }
 
-impl StateView for Broken {
+impl StateView for FailingState {
     fn get(&self, _: &[u8]) -> Result<Option<Bytes>, StateError> {
         Err(StateError::new("input/output error"))
     }

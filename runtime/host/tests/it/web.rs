@@ -1,12 +1,12 @@
-//! Requests of wasi:http, as tests make them.
+//! Helpers for sending requests to HTTP components.
 
 use shardloom_host::{CallError, HandlerInstance, HttpTarget, Reply, Request};
 
-use crate::fixture::far;
-use crate::state::State;
+use crate::fixture::far_deadline;
+use crate::state::TestState;
 
-/// A request for a path and query.
-pub(crate) fn web(method: &str, path_and_query: &str, body: &str) -> Request {
+/// Builds an HTTP request.
+pub(crate) fn http_request(method: &str, path_and_query: &str, body: &str) -> Request {
     Request {
         key: "k".to_owned(),
         method: method.to_owned(),
@@ -22,17 +22,21 @@ pub(crate) fn web(method: &str, path_and_query: &str, body: &str) -> Request {
     }
 }
 
-/// Sends a request; the reply is status and text.
-pub(crate) async fn send(state: &State, instance: &mut HandlerInstance, request: Request) -> (u16, String) {
-    let Reply { status, body, .. } = end(state, instance, request).await.unwrap();
+/// Sends a request that must get a response, and returns the status and body text.
+pub(crate) async fn send(
+    state: &TestState,
+    instance: &mut HandlerInstance,
+    request: Request,
+) -> (u16, String) {
+    let Reply { status, body, .. } = try_send(state, instance, request).await.unwrap();
     (status, String::from_utf8(body).unwrap())
 }
 
-/// Sends a request, whatever comes of it.
-pub(crate) async fn end(
-    state: &State,
+/// Sends a request and returns the raw result.
+pub(crate) async fn try_send(
+    state: &TestState,
     instance: &mut HandlerInstance,
     request: Request,
 ) -> Result<Reply, CallError> {
-    state.run(instance, request, far()).await
+    state.run(instance, request, far_deadline()).await
 }

@@ -1,4 +1,4 @@
-//! `web-faulty`: what a component of wasi:http may do wrong, and what it must not be able to do.
+//! `web-faulty`: misbehaviour of HTTP components, and the limits of their sandbox.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -7,101 +7,104 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Empty, Full};
 use shardloom_host::{
-    CallError, Clock, GuestTrap, LimitHit, Limits, Outgoing, OutgoingBody, OutgoingError, Patience, Sent,
-    TimeoutKind,
+    CallError, Clock, GuestTrap, LimitHit, Limits, OutgoingBody, OutgoingError, OutgoingHttp,
+    OutgoingResponse, OutgoingTimeouts, TimeoutKind,
 };
 
-use crate::fixture::{Fixture, ample_time};
-use crate::state::State;
-use crate::web::{end, send, web};
+use crate::fixture::{Fixture, relaxed_limits};
+use crate::state::TestState;
+use crate::web::{http_request, send, try_send};
 
 #[tokio::test]
-async fn a_component_without_a_response_is_answered_for() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn missing_response_is_reported() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let silent = end(&state, &mut instance, web("GET", "/silent", "")).await;
+    let silent = try_send(&state, &mut instance, http_request("GET", "/silent", "")).await;
     assert_eq!(silent, Err(CallError::NoResponse("the component returned no response".into())));
-    let ended = end(&state, &mut instance, web("GET", "/error", "")).await;
-    assert!(matches!(&ended, Err(CallError::NoResponse(words)) if words.contains("on purpose")), "{ended:?}");
+    let result = try_send(&state, &mut instance, http_request("GET", "/error", "")).await;
+    assert!(
+        matches!(&result, Err(CallError::NoResponse(message)) if message.contains("on purpose")),
+        "{result:?}"
+    );
     assert!(!instance.is_dead());
 }
 
 #[tokio::test]
-async fn a_body_that_is_left_open_ends_where_the_component_returns() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn open_body_ends_on_return() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let reply = end(&state, &mut instance, web("GET", "/open", "")).await.unwrap();
+    let reply = try_send(&state, &mut instance, http_request("GET", "/open", "")).await.unwrap();
     assert_eq!((reply.status, &reply.body[..]), (200, &b"begun"[..]));
-    // Nobody knows what else it has left.
+    // The instance is discarded because it may have left other resources open.
     assert!(instance.is_dead());
 }
 
 #[tokio::test]
-async fn a_response_to_head_tells_the_length_of_a_body_that_it_does_not_have() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn head_response_keeps_content_length() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let reply = end(&state, &mut instance, web("HEAD", "/length", "")).await.unwrap();
+    let reply = try_send(&state, &mut instance, http_request("HEAD", "/length", "")).await.unwrap();
     assert_eq!((reply.status, reply.body.len()), (200, 0));
     assert_eq!(reply.headers, [("content-length".to_owned(), "5".to_owned())]);
-    let broken = end(&state, &mut instance, web("GET", "/length", "")).await;
-    assert!(matches!(broken, Err(CallError::NoResponse(_))), "{broken:?}");
+    let truncated = try_send(&state, &mut instance, http_request("GET", "/length", "")).await;
+    assert!(matches!(truncated, Err(CallError::NoResponse(_))), "{truncated:?}");
 }
 
 #[tokio::test]
-async fn a_component_cannot_fill_the_hosts_memory_with_bodies_that_nobody_reads() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn unread_bodies_cannot_exhaust_host_memory() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let ended = end(&state, &mut instance, web("GET", "/bodies", "")).await;
-    assert!(matches!(ended, Err(CallError::Trap(_) | CallError::Host(_))), "{ended:?}");
+    let result = try_send(&state, &mut instance, http_request("GET", "/bodies", "")).await;
+    assert!(matches!(result, Err(CallError::Trap(_) | CallError::Host(_))), "{result:?}");
     assert!(instance.is_dead());
 }
 
 #[tokio::test]
-async fn a_response_without_end_is_cut_off() {
-    let limits = Limits { reply_bytes: 100_000, ..ample_time() };
-    let (fixture, state) = (Fixture::new(), State::default());
-    let mut instance = fixture.instance_within("web-faulty", limits).await;
-    let ended = end(&state, &mut instance, web("GET", "/large", "")).await;
-    assert_eq!(ended, Err(CallError::Limit(LimitHit::Reply(100_000))));
+async fn infinite_response_hits_reply_limit() {
+    let limits = Limits { reply_bytes: 100_000, ..relaxed_limits() };
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let mut instance = fixture.instance_with_limits("web-faulty", limits).await;
+    let result = try_send(&state, &mut instance, http_request("GET", "/large", "")).await;
+    assert_eq!(result, Err(CallError::Limit(LimitHit::Reply(100_000))));
     assert!(instance.is_dead());
 }
 
 #[tokio::test]
-async fn a_component_that_traps_computes_or_waits_too_long_is_stopped() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn traps_and_timeouts_stop_component() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let ended = end(&state, &mut instance, web("GET", "/trap", "")).await;
-    assert!(matches!(ended, Err(CallError::Trap(_))), "{ended:?}");
+    let result = try_send(&state, &mut instance, http_request("GET", "/trap", "")).await;
+    assert!(matches!(result, Err(CallError::Trap(_))), "{result:?}");
     assert!(instance.is_dead());
 
     let mut instance = fixture.instance("web-faulty").await;
-    let ended = end(&state, &mut instance, web("GET", "/exit", "")).await;
+    let result = try_send(&state, &mut instance, http_request("GET", "/exit", "")).await;
     let trap = GuestTrap { reason: "exited with status 1".into(), backtrace: String::new() };
-    assert_eq!(ended, Err(CallError::Trap(trap)));
+    assert_eq!(result, Err(CallError::Trap(trap)));
 
     let limits = Limits { deadline_ms: 100, ..Limits::default() };
-    let mut instance = fixture.instance_within("web-faulty", limits).await;
-    let ended = end(&state, &mut instance, web("GET", "/spin", "")).await;
-    assert_eq!(ended, Err(CallError::Timeout(TimeoutKind::RunTime(100))));
+    let mut instance = fixture.instance_with_limits("web-faulty", limits).await;
+    let result = try_send(&state, &mut instance, http_request("GET", "/spin", "")).await;
+    assert_eq!(result, Err(CallError::Timeout(TimeoutKind::RunTime(100))));
 
     let mut instance = fixture.instance("web-faulty").await;
     let soon = Instant::now() + Duration::from_millis(50);
-    let ended = state.run(&mut instance, web("GET", "/wait", ""), soon).await;
-    assert_eq!(ended, Err(CallError::Timeout(TimeoutKind::Deadline)));
+    let result = state.run(&mut instance, http_request("GET", "/wait", ""), soon).await;
+    assert_eq!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
     assert!(instance.is_dead());
 }
 
 #[tokio::test]
-async fn a_component_sees_its_request_and_nothing_of_the_machine() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn component_is_isolated_from_machine() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let mut request = web("PATCH", "/seen?a=b", "");
+    let mut request = http_request("PATCH", "/seen?a=b", "");
     request.headers = vec![("x-a".into(), "1".into()), ("x-a".into(), "grün".into())];
     let (_, seen) = send(&state, &mut instance, request).await;
     let head = "Method::Patch Some(Scheme::Http) Some(\"shop.example:7080\") Some(\"/seen?a=b\")\n";
     assert_eq!(seen, format!("{head}x-a: 1\nx-a: grün\n"));
 
-    let (_, world) = send(&state, &mut instance, web("GET", "/world", "")).await;
+    let (_, world) = send(&state, &mut instance, http_request("GET", "/world", "")).await;
     assert!(
         world.starts_with("environment [(\"colour\", \"blue\")] arguments [] directories 0 year 20"),
         "{world}"
@@ -110,50 +113,50 @@ async fn a_component_sees_its_request_and_nothing_of_the_machine() {
 
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (_, refused) = send(&state, &mut instance, web("POST", "/socket", &address)).await;
-    assert!(refused.starts_with("refused"), "{refused}");
+    let (_, connect_result) = send(&state, &mut instance, http_request("POST", "/socket", &address)).await;
+    assert!(connect_result.starts_with("refused"), "{connect_result}");
 }
 
 #[tokio::test]
-async fn what_is_printed_is_logged() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn stdout_and_stderr_are_logged() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    send(&state, &mut instance, web("POST", "/print", "one\ntwo\n")).await;
+    send(&state, &mut instance, http_request("POST", "/print", "one\ntwo\n")).await;
     let lines: Vec<String> = fixture.lines.lock().unwrap().iter().map(|(line, _)| line.clone()).collect();
     assert_eq!(lines, ["Info stdout one", "Info stdout two", "Info stderr stderr"]);
 }
 
 #[tokio::test]
-async fn a_fresh_instance_remembers_nothing_and_a_reused_one_does() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn only_reused_instance_keeps_memory() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
     for count in ["1", "2"] {
-        assert_eq!(send(&state, &mut instance, web("GET", "/count", "")).await, (200, count.into()));
+        assert_eq!(send(&state, &mut instance, http_request("GET", "/count", "")).await, (200, count.into()));
     }
     let mut fresh = fixture.instance("web-faulty").await;
-    assert_eq!(send(&state, &mut fresh, web("GET", "/count", "")).await, (200, "1".into()));
+    assert_eq!(send(&state, &mut fresh, http_request("GET", "/count", "")).await, (200, "1".into()));
 }
 
-/// Answers by the path, and notes where requests would go.
+/// A fake sender that responds based on the path, and records each request's URI.
 #[derive(Default)]
-struct Answers(Mutex<Vec<String>>);
+struct MockHttp(Mutex<Vec<String>>);
 
-impl Outgoing for Answers {
+impl OutgoingHttp for MockHttp {
     fn send(
         &self,
         request: http::Request<OutgoingBody>,
-        _: Patience,
-    ) -> BoxFuture<'static, Result<Sent, OutgoingError>> {
+        _: OutgoingTimeouts,
+    ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
         let uri = request.uri().to_string();
         self.0.lock().unwrap().push(uri.clone());
-        let whole = |text: &'static str| Full::from(text).map_err(|never| match never {}).boxed_unsync();
+        let full_body = |text: &'static str| Full::from(text).map_err(|never| match never {}).boxed_unsync();
         let response = match request.uri().path() {
             "/moved" => Ok(http::Response::builder()
                 .status(302)
                 .header("location", "https://b.example/there")
                 .body(Empty::new().map_err(|never| match never {}).boxed_unsync())
                 .unwrap()),
-            "/there" => Ok(http::Response::new(whole("hello"))),
+            "/there" => Ok(http::Response::new(full_body("hello"))),
             _ => Err(OutgoingError::NotGranted(uri)),
         };
         async move { Ok((response?, async {}.boxed())) }.boxed()
@@ -161,15 +164,15 @@ impl Outgoing for Answers {
 }
 
 #[tokio::test]
-async fn requests_go_out_by_the_one_who_grants_them_and_by_nobody_else() {
-    let state = State::default();
+async fn outgoing_requests_require_sender() {
+    let state = TestState::default();
     let mut fixture = Fixture::new();
     let mut locked = fixture.instance("web-faulty").await;
-    let (_, answer) = send(&state, &mut locked, web("POST", "/fetch", "http://a.example/there")).await;
-    assert_eq!(answer, "error: ErrorCode::HttpRequestDenied");
+    let (_, body) = send(&state, &mut locked, http_request("POST", "/fetch", "http://a.example/there")).await;
+    assert_eq!(body, "error: ErrorCode::HttpRequestDenied");
 
-    let answers = Arc::new(Answers::default());
-    fixture.outgoing = Some(Arc::clone(&answers) as Arc<dyn Outgoing>);
+    let mock = Arc::new(MockHttp::default());
+    fixture.outgoing = Some(Arc::clone(&mock) as Arc<dyn OutgoingHttp>);
     let mut granted = fixture.instance("web-faulty").await;
     for (url, expected) in [
         ("http://a.example/there", "200: hello"),
@@ -177,11 +180,11 @@ async fn requests_go_out_by_the_one_who_grants_them_and_by_nobody_else() {
         ("http://a.example/else", "error: ErrorCode::HttpRequestDenied"),
         ("ftp://a.example/", "error: ErrorCode::HttpRequestUriInvalid"),
     ] {
-        let (_, answer) = send(&state, &mut granted, web("POST", "/fetch", url)).await;
-        assert_eq!(answer, expected, "{url}");
+        let (_, body) = send(&state, &mut granted, http_request("POST", "/fetch", url)).await;
+        assert_eq!(body, expected, "{url}");
     }
-    // A redirect is followed by the guest itself, with a request that is judged as any other.
-    let sent = answers.0.lock().unwrap().clone();
+    // The guest follows redirects itself, so the second request is checked like any other.
+    let sent = mock.0.lock().unwrap().clone();
     let expected = [
         "http://a.example/there",
         "http://a.example:81/moved",
@@ -192,10 +195,10 @@ async fn requests_go_out_by_the_one_who_grants_them_and_by_nobody_else() {
 }
 
 #[tokio::test]
-async fn the_wall_clock_of_a_component_is_the_one_that_its_timers_go_by() {
+async fn wasi_wall_clock_matches_timer_clock() {
     let clock = Clock::new(|| Duration::from_secs(200 * 365 * 24 * 3600));
-    let (fixture, state) = (Fixture { clock, ..Fixture::new() }, State::default());
+    let (fixture, state) = (Fixture { clock, ..Fixture::new() }, TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let (_, world) = send(&state, &mut instance, web("GET", "/world", "")).await;
+    let (_, world) = send(&state, &mut instance, http_request("GET", "/world", "")).await;
     assert!(world.contains("year 2170 "), "{world}");
 }

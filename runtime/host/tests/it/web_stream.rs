@@ -1,4 +1,4 @@
-//! `web-stream`, and bodies that are not held whole at all.
+//! `web-stream`, and streamed bodies in general.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,191 +9,201 @@ use futures::stream;
 use http_body::Frame;
 use http_body_util::{BodyExt, Empty, StreamBody};
 use shardloom_host::{
-    BodyError, Broken, CallEnd, CallError, HandlerInstance, IncomingBody, Part, Streams, TimeoutKind,
+    BodyError, BodyPart, BodyStreams, CallError, CallOutput, HandlerInstance, IncomingBody,
+    ResponseStreamError, TimeoutKind,
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::fixture::{Fixture, far};
-use crate::state::State;
-use crate::web::web;
+use crate::fixture::{Fixture, far_deadline};
+use crate::state::TestState;
+use crate::web::http_request;
 
-/// More than a request or a response may have that is held whole.
+/// Enough parts to exceed the limit of a buffered request or response.
 const LARGE_PARTS: u64 = 512;
 const PART_BYTES: usize = 64 << 10;
-/// What may be on its way through the host at once, far below all of it.
-const ON_THE_WAY_MAX: u64 = 4 << 20;
-/// Longer than anything takes that goes on.
+/// Maximum bytes in flight through the host. This is far below the size of the whole body.
+const IN_FLIGHT_BYTES_MAX: u64 = 4 << 20;
+/// An idle timeout that only a stalled stream reaches.
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(60);
 
-fn nothing() -> IncomingBody {
+fn empty_body() -> IncomingBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
 
-/// A large body; counts the bytes that are taken of it.
-fn large(taken: Arc<AtomicU64>) -> IncomingBody {
+/// Returns a large body that adds the bytes read from it to `consumed`.
+fn large_body(consumed: Arc<AtomicU64>) -> IncomingBody {
     let frames = (0..LARGE_PARTS).map(move |_| {
-        taken.fetch_add(PART_BYTES as u64, Ordering::Relaxed);
+        consumed.fetch_add(PART_BYTES as u64, Ordering::Relaxed);
         Ok::<_, BodyError>(Frame::data(Bytes::from_static(&[b'x'; PART_BYTES])))
     });
     StreamBody::new(stream::iter(frames)).boxed_unsync()
 }
 
-/// What comes of a call.
-pub(crate) struct Ended {
-    pub(crate) head: CallEnd,
-    /// The response's body, what came behind it, and whether it came to its end.
+/// The outcome of a streamed call.
+pub(crate) struct StreamedResponse {
+    pub(crate) head: CallOutput,
     pub(crate) body: Vec<u8>,
     pub(crate) trailers: Vec<(String, String)>,
-    whole: bool,
-    pub(crate) result: Result<(), Broken>,
+    complete: bool,
+    pub(crate) result: Result<(), ResponseStreamError>,
 }
 
-/// Runs a call on a state, and reads its response; `read` sees how much has come, and says whether to go on.
+/// Runs a streamed call and reads its response. `read` receives the byte count so far, and returns whether to
+/// continue.
 pub(crate) async fn run(
-    state: &State,
+    state: &TestState,
     instance: &mut HandlerInstance,
     (path, body, idle_max, deadline): (&str, IncomingBody, Duration, Instant),
     mut read: impl FnMut(u64) -> bool,
-) -> Ended {
+) -> StreamedResponse {
     let (parts, mut received) = mpsc::channel(1);
-    let (head, at_head) = oneshot::channel();
-    let streams = Streams { body, parts, idle_max };
-    let called = instance.stream(web("POST", path, ""), streams, deadline, state.view(), head);
+    let (head, head_receiver) = oneshot::channel();
+    let streams = BodyStreams { body, parts, idle_max };
+    let streaming = instance.stream(http_request("POST", path, ""), streams, deadline, state.view(), head);
     let mut trailers = Vec::new();
     let reading = async {
-        let head = at_head.await.unwrap();
+        let head = head_receiver.await.unwrap();
         state.apply(&head.writes);
-        let (mut body, mut whole) = (Vec::new(), false);
+        let (mut body, mut complete) = (Vec::new(), false);
         while let Some(part) = received.recv().await {
             match part {
-                Part::Data(bytes) => body.extend(bytes),
-                Part::Trailers(fields) => trailers = fields,
-                Part::End => whole = true,
+                BodyPart::Data(bytes) => body.extend(bytes),
+                BodyPart::Trailers(fields) => trailers = fields,
+                BodyPart::End => complete = true,
             }
             if !read(body.len() as u64) {
                 break;
             }
         }
         drop(received);
-        (head, body, whole)
+        (head, body, complete)
     };
-    let (result, (head, body, whole)) = tokio::join!(called, reading);
+    let (result, (head, body, complete)) = tokio::join!(streaming, reading);
     assert!(instance.is_dead(), "an instance streams once");
-    Ended { head, body, trailers, whole, result }
+    StreamedResponse { head, body, trailers, complete, result }
 }
 
-async fn ask(state: &State, fixture: &Fixture, guest: &str, path: &str) -> Ended {
+async fn fetch(state: &TestState, fixture: &Fixture, guest: &str, path: &str) -> StreamedResponse {
     let mut instance = fixture.instance(guest).await;
-    run(state, &mut instance, (path, nothing(), IDLE_MAX, far()), |_| true).await
+    run(state, &mut instance, (path, empty_body(), IDLE_MAX, far_deadline()), |_| true).await
 }
 
 #[tokio::test]
-async fn bodies_larger_than_any_bound_pass_and_are_never_whole() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn large_bodies_are_never_buffered() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     for (guest, path) in [("web-stream", "/echo"), ("web-new", "/up")] {
-        let taken = Arc::new(AtomicU64::new(0));
+        let consumed = Arc::new(AtomicU64::new(0));
         let mut instance = fixture.instance(guest).await;
         let mut ahead_max = 0;
-        let sent = (path, large(Arc::clone(&taken)), IDLE_MAX, far());
-        let ended = run(&state, &mut instance, sent, |come| {
-            ahead_max = ahead_max.max(taken.load(Ordering::Relaxed).saturating_sub(come));
+        let sent = (path, large_body(Arc::clone(&consumed)), IDLE_MAX, far_deadline());
+        let response = run(&state, &mut instance, sent, |bytes_read| {
+            ahead_max = ahead_max.max(consumed.load(Ordering::Relaxed).saturating_sub(bytes_read));
             true
         })
         .await;
-        assert_eq!((ended.result, ended.whole), (Ok(()), true), "{guest}");
-        let come = ended.body.iter().filter(|byte| **byte == b'x').count() as u64;
-        assert_eq!(come, LARGE_PARTS * PART_BYTES as u64, "{guest}");
-        assert!(ahead_max < ON_THE_WAY_MAX, "{guest}: {ahead_max} bytes were on their way at once");
+        assert_eq!((response.result, response.complete), (Ok(()), true), "{guest}");
+        let bytes_read = response.body.iter().filter(|byte| **byte == b'x').count() as u64;
+        assert_eq!(bytes_read, LARGE_PARTS * PART_BYTES as u64, "{guest}");
+        assert!(ahead_max < IN_FLIGHT_BYTES_MAX, "{guest}: {ahead_max} bytes were on their way at once");
     }
 }
 
 #[tokio::test]
-async fn what_is_written_before_the_head_is_of_the_call_and_after_it_is_refused() {
-    let (fixture, state) = (Fixture::new(), State::default());
-    let late = ask(&state, &fixture, "web-stream", "/late").await;
+async fn writes_after_head_are_rejected() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let late = fetch(&state, &fixture, "web-stream", "/late").await;
     assert_eq!(late.result, Ok(()));
-    let words = String::from_utf8(late.body).unwrap();
-    assert!(words.contains("refused") && words.contains("response headers were sent"), "{}", words.trim());
-    let kept = ask(&state, &fixture, "web-stream", "/kept").await;
-    assert_eq!(String::from_utf8(kept.body).unwrap(), "early=kept\n");
+    let message = String::from_utf8(late.body).unwrap();
+    assert!(
+        message.contains("refused") && message.contains("response headers were sent"),
+        "{}",
+        message.trim()
+    );
+    let stored = fetch(&state, &fixture, "web-stream", "/kept").await;
+    assert_eq!(String::from_utf8(stored.body).unwrap(), "early=kept\n");
 
-    let state = State::default();
-    let late = ask(&state, &fixture, "web-new", "/late").await;
+    let state = TestState::default();
+    let late = fetch(&state, &fixture, "web-new", "/late").await;
     assert_eq!(late.result, Ok(()));
-    let words = String::from_utf8(late.body).unwrap();
-    assert!(words.starts_with("late\n") && words.contains("response headers were sent"), "{words}");
+    let message = String::from_utf8(late.body).unwrap();
+    assert!(message.starts_with("late\n") && message.contains("response headers were sent"), "{message}");
     assert!(state.is_empty());
 }
 
 #[tokio::test]
-async fn a_call_counts_its_body_and_keeps_the_number() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn streamed_call_stores_body_length() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-stream").await;
-    let sent = ("/count", large(Arc::default()), IDLE_MAX, far());
-    let ended = run(&state, &mut instance, sent, |_| true).await;
-    assert_eq!(ended.result, Ok(()));
+    let sent = ("/count", large_body(Arc::default()), IDLE_MAX, far_deadline());
+    let response = run(&state, &mut instance, sent, |_| true).await;
+    assert_eq!(response.result, Ok(()));
     let count = (LARGE_PARTS * PART_BYTES as u64).to_string();
-    assert_eq!(String::from_utf8(ended.body).unwrap(), count);
-    let kept = ask(&state, &fixture, "web-stream", "/kept").await;
-    assert_eq!(String::from_utf8(kept.body).unwrap(), format!("count={count}\n"));
+    assert_eq!(String::from_utf8(response.body).unwrap(), count);
+    let stored = fetch(&state, &fixture, "web-stream", "/kept").await;
+    assert_eq!(String::from_utf8(stored.body).unwrap(), format!("count={count}\n"));
 }
 
 #[tokio::test]
-async fn a_caller_that_goes_away_or_takes_nothing_ends_the_guest() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn disconnected_or_idle_caller_stops_guest() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-stream").await;
-    let sent = ("/bytes?4000000000", nothing(), IDLE_MAX, far());
-    let ended = run(&state, &mut instance, sent, |come| come < 1_000_000).await;
-    assert_eq!((ended.result, ended.whole), (Err(Broken::CallerGone), false));
+    let sent = ("/bytes?4000000000", empty_body(), IDLE_MAX, far_deadline());
+    let response = run(&state, &mut instance, sent, |bytes_read| bytes_read < 1_000_000).await;
+    assert_eq!((response.result, response.complete), (Err(ResponseStreamError::CallerDisconnected), false));
 
     let mut instance = fixture.instance("web-stream").await;
-    let (parts, _held) = mpsc::channel(1);
-    let (head, _at_head) = oneshot::channel();
+    let (parts, _receiver) = mpsc::channel(1);
+    let (head, _head_receiver) = oneshot::channel();
     let idle_max = Duration::from_millis(50);
-    let streams = Streams { body: nothing(), parts, idle_max };
-    let request = web("GET", "/bytes?4000000000", "");
-    let ended = instance.stream(request, streams, far(), state.view(), head).await;
-    assert_eq!(ended, Err(Broken::CallerIdle(idle_max)));
+    let streams = BodyStreams { body: empty_body(), parts, idle_max };
+    let request = http_request("GET", "/bytes?4000000000", "");
+    let response = instance.stream(request, streams, far_deadline(), state.view(), head).await;
+    assert_eq!(response, Err(ResponseStreamError::CallerIdle(idle_max)));
 }
 
 #[tokio::test]
-async fn a_component_that_misbehaves_ends_its_response_where_it_is() {
-    let (fixture, state) = (Fixture::new(), State::default());
-    let trapped = ask(&state, &fixture, "web-faulty", "/trap").await;
-    assert!(matches!(trapped.result, Err(Broken::Call(CallError::Trap(_)))), "{:?}", trapped.result);
-    assert!(!trapped.whole);
-    let open = ask(&state, &fixture, "web-faulty", "/open").await;
-    assert_eq!((open.head.result.unwrap().status, open.whole, &open.body[..]), (200, true, &b"begun"[..]));
-    for (path, words) in [("/silent", "no response"), ("/error", "on purpose")] {
-        let ended = ask(&state, &fixture, "web-faulty", path).await;
-        let Err(CallError::NoResponse(said)) = ended.head.result else { panic!("{path}") };
-        assert!(said.contains(words), "{said}");
+async fn faulty_component_ends_stream() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let trapped = fetch(&state, &fixture, "web-faulty", "/trap").await;
+    assert!(
+        matches!(trapped.result, Err(ResponseStreamError::Call(CallError::Trap(_)))),
+        "{:?}",
+        trapped.result
+    );
+    assert!(!trapped.complete);
+    let open = fetch(&state, &fixture, "web-faulty", "/open").await;
+    assert_eq!((open.head.result.unwrap().status, open.complete, &open.body[..]), (200, true, &b"begun"[..]));
+    for (path, message) in [("/silent", "no response"), ("/error", "on purpose")] {
+        let response = fetch(&state, &fixture, "web-faulty", path).await;
+        let Err(CallError::NoResponse(actual)) = response.head.result else { panic!("{path}") };
+        assert!(actual.contains(message), "{actual}");
     }
 }
 
 #[tokio::test]
-async fn the_deadline_is_that_of_the_head_and_the_body_may_take_longer() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn deadline_applies_only_to_head() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let soon = Instant::now() + Duration::from_millis(200);
     let mut instance = fixture.instance("web-faulty").await;
-    let waits = run(&state, &mut instance, ("/wait", nothing(), IDLE_MAX, soon), |_| true).await;
+    let waits = run(&state, &mut instance, ("/wait", empty_body(), IDLE_MAX, soon), |_| true).await;
     assert_eq!(waits.head.result, Err(CallError::Timeout(TimeoutKind::Deadline)));
 
     let mut instance = fixture.instance("web-stream").await;
     let soon = Instant::now() + Duration::from_secs(2);
     let (parts, mut received) = mpsc::channel(1);
-    let (head, at_head) = oneshot::channel();
-    let streams = Streams { body: nothing(), parts, idle_max: IDLE_MAX };
-    let called = instance.stream(web("GET", "/bytes?1000000000", ""), streams, soon, state.view(), head);
+    let (head, head_receiver) = oneshot::channel();
+    let streams = BodyStreams { body: empty_body(), parts, idle_max: IDLE_MAX };
+    let streaming =
+        instance.stream(http_request("GET", "/bytes?1000000000", ""), streams, soon, state.view(), head);
     let reading = async {
-        assert_eq!(at_head.await.unwrap().result.unwrap().status, 200);
-        // The deadline passes while the guest is held up.
+        assert_eq!(head_receiver.await.unwrap().result.unwrap().status, 200);
+        // Let the deadline pass while the guest is blocked by backpressure.
         tokio::time::sleep_until(soon.into()).await;
         for _ in 0..100 {
-            assert!(matches!(received.recv().await, Some(Part::Data(_))));
+            assert!(matches!(received.recv().await, Some(BodyPart::Data(_))));
         }
         drop(received);
     };
-    let (ended, ()) = tokio::join!(called, reading);
-    assert_eq!(ended, Err(Broken::CallerGone));
+    let (result, ()) = tokio::join!(streaming, reading);
+    assert_eq!(result, Err(ResponseStreamError::CallerDisconnected));
 }

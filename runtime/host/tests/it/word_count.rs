@@ -3,13 +3,13 @@
 use shardloom_host::{CallError, Failure};
 
 use crate::fixture::Fixture;
-use crate::state::State;
+use crate::state::TestState;
 
 #[tokio::test]
-async fn totals_are_counted_per_key() {
+async fn totals_are_per_key() {
     let fixture = Fixture::new();
     let mut instance = fixture.instance("word-count").await;
-    let (state, mut answers) = (State::default(), Vec::new());
+    let (state, mut answers) = (TestState::default(), Vec::new());
     for (key, method, body) in [
         ("a", "", ""),
         ("a", "add", "41"),
@@ -18,37 +18,40 @@ async fn totals_are_counted_per_key() {
         ("b", "get", ""),
         ("c", "get", ""),
     ] {
-        answers.push(state.ask(&mut instance, key, method, body).await);
+        answers.push(state.call_ok(&mut instance, key, method, body).await);
     }
     assert_eq!(answers, ["1", "42", "5", "42", "5", "0"]);
 }
 
 #[tokio::test]
-async fn bad_bodies_and_methods_are_invalid_and_count_nothing() {
-    let (fixture, state) = (Fixture::new(), State::default());
+async fn invalid_requests_count_nothing() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("word-count").await;
     for (method, body) in [("add", "x"), ("", "-1"), ("", "+1"), ("", "18446744073709551616"), ("remove", "")]
     {
-        let answer = state.call(&mut instance, "a", method, body).await;
+        let result = state.call(&mut instance, "a", method, body).await;
         assert!(
-            matches!(answer, Err(CallError::Failure(Failure::Invalid(_)))),
-            "{method} {body}: {answer:?}"
+            matches!(result, Err(CallError::Failure(Failure::Invalid(_)))),
+            "{method} {body}: {result:?}"
         );
     }
-    assert_eq!(state.ask(&mut instance, "a", "add", "18446744073709551615").await, "18446744073709551615");
-    let over = state.call(&mut instance, "a", "", "").await;
-    assert!(matches!(over, Err(CallError::Failure(Failure::Invalid(_)))), "{over:?}");
+    assert_eq!(
+        state.call_ok(&mut instance, "a", "add", "18446744073709551615").await,
+        "18446744073709551615"
+    );
+    let overflow = state.call(&mut instance, "a", "", "").await;
+    assert!(matches!(overflow, Err(CallError::Failure(Failure::Invalid(_)))), "{overflow:?}");
     assert!(!instance.is_dead());
-    assert_eq!(state.ask(&mut instance, "a", "get", "").await, "18446744073709551615");
+    assert_eq!(state.call_ok(&mut instance, "a", "get", "").await, "18446744073709551615");
 }
 
 #[tokio::test]
 async fn totals_outlive_the_instance() {
-    let (fixture, state) = (Fixture::new(), State::default());
-    let mut one = fixture.instance("word-count").await;
-    assert_eq!(state.ask(&mut one, "a", "", "").await, "1");
-    drop(one);
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let mut first = fixture.instance("word-count").await;
+    assert_eq!(state.call_ok(&mut first, "a", "", "").await, "1");
+    drop(first);
     let mut next = fixture.instance("word-count").await;
-    assert_eq!(state.ask(&mut next, "a", "", "").await, "2");
-    assert_eq!(State::default().ask(&mut next, "a", "get", "").await, "0", "another shard");
+    assert_eq!(state.call_ok(&mut next, "a", "", "").await, "2");
+    assert_eq!(TestState::default().call_ok(&mut next, "a", "get", "").await, "0", "another shard");
 }

@@ -1,51 +1,51 @@
-//! Reads the cases that people read.
+//! Runs the authorization cases in `cases.md` as tests.
 
 use shardloom_control::Labels;
+use shardloom_protocol::credentials::VerifiedClaims;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::shown::Issued;
 use shardloom_protocol::workload::{HttpSpec, WorkloadSpec};
 
 use super::*;
 
 const CASES: &str = include_str!("cases.md");
-/// Secrets of the tokens: each is the place of its role, and this is nobody's.
+/// Token digests. Each role's token uses the role's index, and this digest belongs to no token.
 const REVOKED: Digest = Digest([9; 32]);
 const TEAM: Digest = Digest([8; 32]);
 
 fn tokens() -> AccessTokens {
     let mut tokens = AccessTokens::default();
-    for (place, role) in TokenRole::ALL.into_iter().enumerate() {
-        tokens.create(role.name().into(), role, Digest([place as u8; 32]), 1).unwrap();
+    for (index, role) in TokenRole::ALL.into_iter().enumerate() {
+        tokens.create(role.name().into(), role, Digest([index as u8; 32]), 1).unwrap();
     }
     tokens.create("team".into(), TokenRole::Deployer, TEAM, 1).unwrap();
     let workloads = ["seats", "preview-*"].map(|text| text.parse().unwrap()).into();
-    tokens.limit([("team".to_owned(), TokenLimits { workloads, ends_at_unix_ms: None })].into());
+    tokens.set_limits([("team".to_owned(), TokenLimits { workloads, ends_at_unix_ms: None })].into());
     tokens
 }
 
 fn identity(who: &str) -> Identity {
-    let issued = |subject: Option<&str>, place: &str| {
-        let (issuer, audience) = place.split_once(", for ").unwrap();
+    let issued = |subject: Option<&str>, scope: &str| {
+        let (issuer, audience) = scope.split_once(", for ").unwrap();
         let (issuer, audience) = (format!("https://{issuer}"), audience.to_owned());
-        Shown::Issued(Issued { issuer, audience, subject: subject.map(str::to_owned) })
+        Credentials::Issued(VerifiedClaims { issuer, audience, subject: subject.map(str::to_owned) })
     };
-    let shown = match who {
+    let credentials = match who {
         "a node" => return Identity::Node(NodeId(7)),
-        "a client of an older node" => return Identity::Vouched(Some("token:shop".into())),
-        "nobody" => Shown::Nothing,
-        "a revoked token" => Shown::Token(REVOKED),
-        "the token team" => Shown::Token(TEAM),
+        "a client of an older node" => return Identity::PreAuthorized(Some("token:shop".into())),
+        "nobody" => Credentials::Nothing,
+        "a revoked token" => Credentials::Token(REVOKED),
+        "the token team" => Credentials::Token(TEAM),
         _ => match (who.strip_prefix("the token "), who.split_once(" of ")) {
             (Some(role), _) => {
-                let place = TokenRole::ALL.iter().position(|known| known.name() == role).unwrap();
-                Shown::Token(Digest([place as u8; 32]))
+                let scope = TokenRole::ALL.iter().position(|known| known.name() == role).unwrap();
+                Credentials::Token(Digest([scope as u8; 32]))
             }
-            (None, Some(("somebody without a name", place))) => issued(None, place),
-            (None, Some((name, place))) => issued(Some(name), place),
+            (None, Some(("somebody without a name", scope))) => issued(None, scope),
+            (None, Some((name, scope))) => issued(Some(name), scope),
             (None, None) => panic!("{who}?"),
         },
     };
-    Identity::Client(shown)
+    Identity::Client(credentials)
 }
 
 fn workload(callers: &str) -> Arc<Workload> {
@@ -54,8 +54,8 @@ fn workload(callers: &str) -> Arc<Workload> {
     named("w", spec)
 }
 
-/// A workload of which some is for its timers and messages alone.
-fn reserving(name: &str) -> Arc<Workload> {
+/// Returns a workload with a host-only method or path.
+fn host_only_workload(name: &str) -> Arc<Workload> {
     let mut spec = spec();
     let host_only = match name {
         "seats" => "release",
@@ -71,7 +71,7 @@ fn reserving(name: &str) -> Arc<Workload> {
 }
 
 fn spec() -> WorkloadSpec {
-    WorkloadSpec::of(Digest([1; 32]))
+    WorkloadSpec::new(Digest([1; 32]))
 }
 
 fn named(name: &str, spec: WorkloadSpec) -> Arc<Workload> {
@@ -83,20 +83,20 @@ fn named(name: &str, spec: WorkloadSpec) -> Arc<Workload> {
         canary: None,
         deployed: 1,
         since: 1,
-        kept: Vec::new(),
+        retained: Vec::new(),
         secrets: Arc::default(),
     })
 }
 
-/// Whether a deploy may have these flags.
-fn asks(by: &AllowedAct, flags: &str) -> Result<(), Refusal> {
+/// Checks whether a deploy may use these flags.
+fn check_deploy_flags(by: &AuthorizedAction, flags: &str) -> Result<(), AccessError> {
     let (flags, has_current) =
         flags.strip_suffix(", which the current version has").map_or((flags, false), |flags| (flags, true));
-    let (mut asking, mut labels) = (spec(), Labels::new());
+    let (mut requested, mut labels) = (spec(), Labels::new());
     match flags.split_once(' ') {
         None => {}
-        Some(("--grant", grant)) => asking.grants.push(grant.parse().unwrap()),
-        Some(("--host", host)) => drop(asking.hosts.insert(host.parse().unwrap())),
+        Some(("--grant", grant)) => requested.grants.push(grant.parse().unwrap()),
+        Some(("--host", host)) => drop(requested.hosts.insert(host.parse().unwrap())),
         Some(("--require-label", label)) => {
             let (key, value) = label.split_once('=').unwrap();
             labels.insert(key.into(), value.into());
@@ -104,63 +104,75 @@ fn asks(by: &AllowedAct, flags: &str) -> Result<(), Refusal> {
         Some(_) => panic!("{flags}?"),
     }
     let none = (spec(), Labels::new());
-    let before = if has_current { (&asking, &labels) } else { (&none.0, &none.1) };
-    by.may_ask(Some(before), (&asking, &labels))
+    let before = if has_current { (&requested, &labels) } else { (&none.0, &none.1) };
+    by.check_deploy_options(Some(before), (&requested, &labels))
 }
 
-fn answer(who: &str, wants: &str) -> String {
+fn evaluate(who: &str, wants: &str) -> String {
     let (identity, tokens) = (identity(who), tokens());
-    let run = |callers, way| {
-        allow(&identity, Run::new(workload(callers), way, "get"), &tokens).map(|allowed| allowed.caller())
+    let run = |callers, trigger| {
+        check_access(&identity, RunRequest::new(workload(callers), trigger, "get"), &tokens)
+            .map(|allowed| allowed.caller())
     };
-    let part = |way, part: &str| {
+    let part = |trigger, part: &str| {
         let (called, name) = part.split_once(" of ").unwrap();
-        allow(&identity, Run::new(reserving(name), way, called), &tokens).map(|allowed| allowed.caller())
+        check_access(&identity, RunRequest::new(host_only_workload(name), trigger, called), &tokens)
+            .map(|allowed| allowed.caller())
     };
-    let act = |act| allow(&identity, act, &tokens).map(|allowed| Some(allowed.author().to_string()));
-    let decided = match wants {
-        "to call a workload for everybody" => run("open", Way::Client),
-        "to call a workload for tokens" => run("token", Way::Client),
-        "to call a workload for login.example" => run("jwt:https://login.example#shop", Way::Client),
-        "to ask as a browser what a workload for tokens takes" => run("token", Way::Preflight),
-        "to carry out what a workload for tokens keeps" => run("token", Way::Stored),
-        "to deliver messages to a workload for tokens" => run("token", Way::Delivered),
-        "to change rows of a workload for tokens by hand" => run("token", Way::ByHand),
-        "to read the cluster" => act(Act::Operation(TokenRole::Reader, Target::Cluster)),
-        "to deploy" => act(Act::Operation(TokenRole::Deployer, Target::Workload("w".into()))),
-        "to upload a component" => act(Act::Operation(TokenRole::Deployer, Target::Shared)),
-        "to administer" => act(Act::Operation(TokenRole::Admin, Target::Cluster)),
-        "to administer seats" => act(Act::Operation(TokenRole::Admin, Target::Workload("seats".into()))),
-        "to revoke a token whose time is over" => act(Act::EndToken),
-        "to expire a backup" => act(Act::ExpireBackup),
-        "to note weights" => act(Act::NoteWeights),
-        "to make a token that was asked for on its disk" => act(Act::MakeRescueToken),
-        "to hear what has become of its message to seats" => part(Way::Sender, "release of seats"),
+    let act = |act| check_access(&identity, act, &tokens).map(|allowed| Some(allowed.author().to_string()));
+    let decision = match wants {
+        "to call a workload for everybody" => run("open", Trigger::Client),
+        "to call a workload for tokens" => run("token", Trigger::Client),
+        "to call a workload for login.example" => run("jwt:https://login.example#shop", Trigger::Client),
+        "to ask as a browser what a workload for tokens takes" => run("token", Trigger::Preflight),
+        "to carry out what a workload for tokens keeps" => run("token", Trigger::Stored),
+        "to deliver messages to a workload for tokens" => run("token", Trigger::Delivered),
+        "to change rows of a workload for tokens by hand" => run("token", Trigger::Manual),
+        "to read the cluster" => act(ClusterAction::Operation(TokenRole::Reader, OperationTarget::Cluster)),
+        "to deploy" => {
+            act(ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Workload("w".into())))
+        }
+        "to upload a component" => {
+            act(ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Shared))
+        }
+        "to administer" => act(ClusterAction::Operation(TokenRole::Admin, OperationTarget::Cluster)),
+        "to administer seats" => {
+            act(ClusterAction::Operation(TokenRole::Admin, OperationTarget::Workload("seats".into())))
+        }
+        "to revoke a token whose time is over" => act(ClusterAction::ExpireToken),
+        "to expire a backup" => act(ClusterAction::ExpireBackup),
+        "to note weights" => act(ClusterAction::RecordWeights),
+        "to make a token that was asked for on its disk" => act(ClusterAction::CreateRescueToken),
+        "to hear what has become of its message to seats" => part(Trigger::MessageStatus, "release of seats"),
         _ if wants.starts_with("to deploy ") => {
             let (name, flags) = wants["to deploy ".len()..]
                 .split_once(" with ")
                 .unwrap_or((&wants["to deploy ".len()..], ""));
-            let allowed =
-                allow(&identity, Act::Operation(TokenRole::Deployer, Target::Workload(name.into())), &tokens);
+            let allowed = check_access(
+                &identity,
+                ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Workload(name.into())),
+                &tokens,
+            );
             allowed.and_then(|allowed| {
-                asks(&allowed, flags)
+                check_deploy_flags(&allowed, flags)
                     .map(|()| Some(allowed.author().to_string()).filter(|_| flags.is_empty()))
             })
         }
         _ => {
-            let ways = [
-                ("to call ", Way::Client),
-                ("to ask as a browser what ", Way::Preflight),
-                ("to fire a timer for ", Way::Stored),
-                ("to deliver a message for ", Way::Delivered),
-                ("to carry out what a client has left for ", Way::Left),
+            let triggers = [
+                ("to call ", Trigger::Client),
+                ("to ask as a browser what ", Trigger::Preflight),
+                ("to fire a timer for ", Trigger::Stored),
+                ("to deliver a message for ", Trigger::Delivered),
+                ("to carry out what a client has left for ", Trigger::ClientMessage),
             ];
-            let found = ways.iter().find_map(|(words, way)| Some((way, wants.strip_prefix(words)?)));
-            let (way, called) = found.unwrap_or_else(|| panic!("{wants}?"));
-            part(*way, called.trim_end_matches(" takes"))
+            let found =
+                triggers.iter().find_map(|(prefix, trigger)| Some((trigger, wants.strip_prefix(prefix)?)));
+            let (trigger, called) = found.unwrap_or_else(|| panic!("{wants}?"));
+            part(*trigger, called.trim_end_matches(" takes"))
         }
     };
-    match decided {
+    match decision {
         Ok(None) => "yes".into(),
         Ok(Some(name)) => format!("yes, as {name}"),
         Err(refusal) => format!("no: {}", refusal.code().status()),
@@ -168,11 +180,11 @@ fn answer(who: &str, wants: &str) -> String {
 }
 
 #[test]
-fn each_case_is_answered_as_the_table_says() {
+fn decisions_match_case_table() {
     let rows = CASES.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
     let rows: Vec<Vec<&str>> = rows.skip(1).map(|row| row.split(" | ").collect()).collect();
     assert!(rows.len() > 30, "{}", rows.len());
     for row in rows {
-        assert_eq!(answer(row[0], row[1]), row[2], "{} wants {}", row[0], row[1]);
+        assert_eq!(evaluate(row[0], row[1]), row[2], "{} wants {}", row[0], row[1]);
     }
 }

@@ -1,338 +1,343 @@
-//! The one decision who may do what.
+//! Authorization.
 //!
-//! Calls of clients, operations of the API and what nodes do unasked all go by [`allow`]. It knows no clock,
-//! lock or network. Who somebody is was found out before, and which tokens there are it is told: by a view
-//! that is not older than the lease under which the node acts. Nothing else makes an [`Allowed`], and without
-//! one no component runs for anybody, and nothing is written to the control log.
+//! Client calls, API operations and node-initiated actions all go through [`authorize`], which uses no clock,
+//! lock or network. The caller authenticates first, and passes the tokens from a view that is no older than
+//! the lease under which the node acts. Nothing else creates an [`TokenPolicy`], and one is required to run a
+//! component or write to the control log.
 //!
-//! `cases.md` has the cases, for people and for their test.
+//! `cases.md` lists the cases, and is also the input of a test.
 
 #[cfg(test)]
 mod cases;
-mod part;
-mod reach;
+mod token_scope;
 pub(crate) mod token_secret;
+mod visibility;
 
 use std::ops::Deref;
 use std::sync::Arc;
 
 use shardloom_api::Code;
-use shardloom_control::{AccessToken, AccessTokens, Author, Level, TokenLimits, TokenRole};
-use shardloom_protocol::admission::Callers;
-use shardloom_protocol::shown::Shown;
+use shardloom_control::{AccessToken, AccessTokens, Author, FormatLevel, TokenLimits, TokenRole};
+use shardloom_protocol::admission::AuthMode;
+use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::ids::NodeId;
 
-pub use self::part::{Part, segments};
-pub use self::reach::Target;
-use self::reach::{is_for, is_for_workload};
+pub use self::token_scope::OperationTarget;
+use self::token_scope::{check_scope, check_workload_scope};
+pub use self::visibility::{Visibility, path_segments};
 use crate::view::Workload;
 
-/// From this level of formats on the owner of a shard decides who may call: it is sent what a client has
-/// shown. Before, the node that takes a call decides, and its word counts.
-pub const OWNERS_DECIDE_SINCE: Level = Level(9);
+/// The format level from which the shard's owner receives the client's credentials and authorizes the call.
+/// Below it, the receiving node authorizes the call and the owner trusts that decision.
+pub const OWNER_AUTH_SINCE: FormatLevel = FormatLevel(9);
 
-/// Who wants something.
+/// The originator of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Identity {
-    /// A client, by what it has shown.
-    Client(Shown),
-    /// A client for whom another node has decided, as nodes do below level 9 of formats: what components are
-    /// told of it.
-    Vouched(Option<String>),
+    /// A client, with the credentials that it presented.
+    Client(Credentials),
+    /// A client that another node has authorized, as nodes do below format level 9. Holds the caller name
+    /// that components see.
+    PreAuthorized(Option<String>),
     /// A node of this cluster.
     Node(NodeId),
 }
 
-/// By which way a component comes to run.
+/// The reason that a component runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
-    /// A client calls, or leaves a message.
+pub enum Trigger {
+    /// A client makes a call or sends a message.
     Client,
-    /// A client asks what has become of its message.
-    Sender,
-    /// The message of a client is carried out: another version may run than the one that it was left for.
-    Left,
-    /// A browser asks what a page may send. Anybody may: nothing remains of what the component writes.
+    /// A client requests the status of its message.
+    MessageStatus,
+    /// A client's message is executed, possibly by a different version than the one that accepted it.
+    ClientMessage,
+    /// A CORS preflight request. Anyone may send one, because the component's writes are discarded.
     Preflight,
-    /// A timer is due, or a message that has arrived: whoever left it was asked then. Messages of clients are
-    /// asked about once more.
+    /// A timer or a received message is due. It was authorized when it was stored. Client messages are
+    /// authorized again.
     Stored,
-    /// Another workload's messages arrive, or its question: its grants were asked when it sent them.
+    /// Messages or a query from another workload. Its grants were checked when it sent them.
     Delivered,
-    /// Somebody changes rows, timers or messages by hand: the operation has asked for a role.
-    ByHand,
+    /// An operator changes rows, timers or messages. The API operation has already checked the role.
+    Manual,
 }
 
-/// A version of a workload that is to run.
+/// A request to run a version of a workload.
 #[derive(Debug)]
-pub struct Run {
+pub struct RunRequest {
     version: Arc<Workload>,
-    way: Way,
-    part: Part,
+    trigger: Trigger,
+    visibility: Visibility,
 }
 
-impl Run {
-    /// That of this version, by this way. `called` is its method, or for a component of wasi:http the path
-    /// and query.
-    pub fn new(version: Arc<Workload>, way: Way, called: &str) -> Run {
-        let part = Part::of(&version.spec, called);
-        Run { version, way, part }
+impl RunRequest {
+    /// `target` is the method or, for an HTTP component, the path and query.
+    pub fn new(version: Arc<Workload>, trigger: Trigger, target: &str) -> RunRequest {
+        let visibility = Visibility::for_target(&version.spec, target);
+        RunRequest { version, trigger, visibility }
     }
 }
 
-/// A change of the cluster, or a look at it.
+/// An action that changes or reads the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Act {
-    /// An operation of the API, for tokens of this role and of those that may do more.
-    Operation(TokenRole, Target),
-    /// A node notes what the weigher gives: an operator has set it.
-    NoteWeights,
-    /// A node has the keys of a name stay where they are, or lets a deploy move them: whoever deploys was
-    /// asked.
-    HoldKeys,
-    /// The leader revokes a token whose time is over: whoever has made it has said when.
-    EndToken,
+pub enum ClusterAction {
+    /// An API operation that requires at least this role.
+    Operation(TokenRole, OperationTarget),
+    /// A node records the output of the weigher, which an operator has configured.
+    RecordWeights,
+    /// A node pins a workload's keys to their shards, or lets a deploy move them. The deploy was already
+    /// authorized.
+    PinKeys,
+    /// The leader revokes an expired token. The token's creator chose the expiry time.
+    ExpireToken,
     /// The leader ends a backup whose client has stopped renewing it.
     ExpireBackup,
-    /// A node makes the token that was asked for on its own disk while it was stopped: who can write there
-    /// can do anything.
-    MakeRescueToken,
+    /// A node creates the token that was requested on its disk while it was stopped. Anyone who can write to
+    /// that disk already has full control.
+    CreateRescueToken,
 }
 
-/// Whom something is for.
+/// The identities that may access a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Guard<'a> {
-    /// Everybody.
+pub enum AccessPolicy<'a> {
+    /// Anyone.
     Open,
-    /// Who has a token of the cluster that is for this workload.
+    /// Holders of a cluster token that covers this workload.
     Token(&'a str),
-    /// Who has one of this role, or one that may do more, which is for that.
-    Role(TokenRole, &'a Target),
-    /// Who has a token of this issuer, for this audience.
+    /// Holders of a token that has at least this role and covers this target.
+    Role(TokenRole, &'a OperationTarget),
+    /// Holders of a JWT with this issuer and audience.
     Issuer(&'a str, &'a str),
     /// The nodes of the cluster.
     Nodes,
-    /// Timers, and messages of workloads: nobody who asks from outside.
+    /// Only timers and workload messages, and no external caller.
     Host,
-    /// Nobody can say.
-    Unclear,
+    /// The path is ambiguous, so no policy can be chosen.
+    Ambiguous,
 }
 
-/// What may be allowed.
-pub trait Guarded {
-    /// Whom it is for.
-    fn guard(&self) -> Guard<'_>;
+/// An action that requires authorization.
+pub trait Protected {
+    fn policy(&self) -> AccessPolicy<'_>;
 }
 
-impl Guarded for Run {
-    fn guard(&self) -> Guard<'_> {
-        match (self.way, self.part) {
-            (Way::Stored | Way::Delivered | Way::ByHand, _) | (Way::Left, Part::ForClients) => Guard::Nodes,
-            (Way::Client | Way::Preflight | Way::Left, Part::ForHost) => Guard::Host,
-            (Way::Client | Way::Preflight | Way::Left, Part::Unclear) => Guard::Unclear,
-            (Way::Preflight, Part::ForClients) => Guard::Open,
-            (Way::Client, Part::ForClients) | (Way::Sender, _) => match &self.version.spec.callers {
-                Callers::Open => Guard::Open,
-                Callers::Token => Guard::Token(&self.version.name),
-                Callers::Jwt { issuer, audience } => {
-                    Guard::Issuer(issuer, audience.as_deref().unwrap_or(&self.version.name))
+impl Protected for RunRequest {
+    fn policy(&self) -> AccessPolicy<'_> {
+        match (self.trigger, self.visibility) {
+            (Trigger::Stored | Trigger::Delivered | Trigger::Manual, _)
+            | (Trigger::ClientMessage, Visibility::Public) => AccessPolicy::Nodes,
+            (Trigger::Client | Trigger::Preflight | Trigger::ClientMessage, Visibility::HostOnly) => {
+                AccessPolicy::Host
+            }
+            (Trigger::Client | Trigger::Preflight | Trigger::ClientMessage, Visibility::Ambiguous) => {
+                AccessPolicy::Ambiguous
+            }
+            (Trigger::Preflight, Visibility::Public) => AccessPolicy::Open,
+            (Trigger::Client, Visibility::Public) | (Trigger::MessageStatus, _) => {
+                match &self.version.spec.callers {
+                    AuthMode::Open => AccessPolicy::Open,
+                    AuthMode::Token => AccessPolicy::Token(&self.version.name),
+                    AuthMode::Jwt { issuer, audience } => {
+                        AccessPolicy::Issuer(issuer, audience.as_deref().unwrap_or(&self.version.name))
+                    }
                 }
-            },
-        }
-    }
-}
-
-impl Guarded for Act {
-    fn guard(&self) -> Guard<'_> {
-        match self {
-            Act::Operation(role, target) => Guard::Role(*role, target),
-            Act::NoteWeights | Act::HoldKeys | Act::EndToken | Act::ExpireBackup | Act::MakeRescueToken => {
-                Guard::Nodes
             }
         }
     }
 }
 
-/// Why something is not allowed.
+impl Protected for ClusterAction {
+    fn policy(&self) -> AccessPolicy<'_> {
+        match self {
+            ClusterAction::Operation(role, target) => AccessPolicy::Role(*role, target),
+            ClusterAction::RecordWeights
+            | ClusterAction::PinKeys
+            | ClusterAction::ExpireToken
+            | ClusterAction::ExpireBackup
+            | ClusterAction::CreateRescueToken => AccessPolicy::Nodes,
+        }
+    }
+}
+
+/// The reason that access was denied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// What was shown is none of what is asked for.
+pub enum AccessError {
+    /// The credentials are missing or of the wrong kind.
     #[error("this request requires a token issued by {0}: send it as `authorization: Bearer TOKEN`")]
-    NothingFit(String),
-    /// The cluster does not know the token.
+    MissingCredentials(String),
     #[error("the token was not issued by this cluster, or was revoked")]
-    Unknown,
-    /// The token may do less.
+    UnknownToken,
     #[error("the token {name} has the role {role}, but this request requires {needs}")]
-    TooLittle {
-        /// The token's name.
+    InsufficientRole { name: String, role: TokenRole, needs: TokenRole },
+    /// The token does not cover the target.
+    #[error("the token {name} is limited to {workloads}, but this request applies to {target}")]
+    OutOfScope {
         name: String,
-        /// Its role.
-        role: TokenRole,
-        /// The least role that may do this.
-        needs: TokenRole,
-    },
-    /// The token is for other workloads.
-    #[error("the token {name} is limited to {workloads}, but this request applies to {asked}")]
-    Elsewhere {
-        /// The token's name.
-        name: String,
-        /// What it is for.
+        /// The workloads that the token covers.
         workloads: String,
-        /// What was asked for.
-        asked: Target,
+        target: OperationTarget,
     },
-    /// A deploy asks for more than the token is for.
+    /// A deploy's options exceed the token's scope.
     #[error(
-        "the token {name} is limited to {workloads}, and {asks} exceeds that scope: deploy once with a \
+        "the token {name} is limited to {workloads}, and {flags} exceeds that scope: deploy once with a \
          cluster-wide token, after which this token can deploy with the same options"
     )]
-    Beyond {
-        /// The token's name.
+    OptionsOutOfScope {
         name: String,
-        /// What it is for.
+        /// The workloads that the token covers.
         workloads: String,
-        /// What is asked for, by flags of a deploy.
-        asks: String,
+        /// The deploy flags that exceed the scope.
+        flags: String,
     },
-    /// Only nodes do that.
     #[error("only cluster nodes may send this request")]
     NodesOnly,
-    /// No client calls that.
+    /// The method or path is reserved by `--host-only`.
     #[error(
         "clients cannot call this method or path: --host-only reserves it for messages from workloads \
          and for timers"
     )]
     HostOnly,
-    /// The path may lead to what no client calls.
+    /// The path is not normalized, so it might resolve to a host-only path.
     #[error(
         "the path must be normalized because this workload has --host-only paths: remove empty, `.` and \
          `..` segments, and do not percent-encode slashes or unreserved characters"
     )]
-    Unclear,
+    AmbiguousPath,
 }
 
-impl Refusal {
-    /// What a client is told.
+impl AccessError {
+    /// Returns the error code for the client.
     pub fn code(&self) -> Code {
         match self {
-            Refusal::NothingFit(_) | Refusal::Unknown => Code::Unauthenticated,
-            Refusal::TooLittle { .. } | Refusal::Elsewhere { .. } | Refusal::Beyond { .. } => Code::Forbidden,
-            Refusal::NodesOnly | Refusal::HostOnly => Code::Forbidden,
-            Refusal::Unclear => Code::BadRequest,
+            AccessError::MissingCredentials(_) | AccessError::UnknownToken => Code::Unauthenticated,
+            AccessError::InsufficientRole { .. }
+            | AccessError::OutOfScope { .. }
+            | AccessError::OptionsOutOfScope { .. } => Code::Forbidden,
+            AccessError::NodesOnly | AccessError::HostOnly => Code::Forbidden,
+            AccessError::AmbiguousPath => Code::BadRequest,
         }
     }
 }
 
-/// Leave to do one thing.
+/// Proof that an action was authorized.
 #[derive(Debug)]
-pub struct Allowed<T> {
-    who: Who,
-    what: T,
+pub struct Permitted<T> {
+    principal: Principal,
+    action: T,
 }
 
-/// Leave to run a version of a workload.
-pub type AllowedRun = Allowed<Run>;
+/// Authorization to run a version of a workload.
+pub type AuthorizedRun = Permitted<RunRequest>;
 
-/// Leave to change the cluster, or to look at it.
-pub type AllowedAct = Allowed<Act>;
+/// Authorization to change or read the cluster.
+pub type AuthorizedAction = Permitted<ClusterAction>;
 
 #[derive(Debug)]
-enum Who {
-    Nobody,
+enum Principal {
+    Anonymous,
     Token { name: String, role: TokenRole, limits: Arc<TokenLimits> },
     Subject(String),
-    Vouched(String),
+    PreAuthorized(String),
     Node(NodeId),
 }
 
-/// Decides whether somebody may do this, by the tokens that there are.
-///
-/// # Errors
-/// Why not.
-pub fn allow<T: Guarded>(identity: &Identity, what: T, tokens: &AccessTokens) -> Result<Allowed<T>, Refusal> {
-    let holder = |shown: &Shown| match shown {
-        Shown::Token(digest) => tokens.holder(&digest.0).ok_or(Refusal::Unknown),
-        Shown::Nothing | Shown::Issued(_) => Err(Refusal::NothingFit("this cluster".into())),
+/// Checks whether `identity` may perform `action`, given the cluster's current `tokens`.
+pub fn check_access<T: Protected>(
+    identity: &Identity,
+    action: T,
+    tokens: &AccessTokens,
+) -> Result<Permitted<T>, AccessError> {
+    let holder = |credentials: &Credentials| match credentials {
+        Credentials::Token(digest) => tokens.find_by_digest(&digest.0).ok_or(AccessError::UnknownToken),
+        Credentials::Nothing | Credentials::Issued(_) => {
+            Err(AccessError::MissingCredentials("this cluster".into()))
+        }
     };
-    let token = |(name, token): (&str, &AccessToken)| Who::Token {
+    let token = |(name, token): (&str, &AccessToken)| Principal::Token {
         name: name.to_owned(),
         role: token.role,
         limits: Arc::clone(&token.limits),
     };
-    let who = match (what.guard(), identity) {
-        (Guard::Host, _) => return Err(Refusal::HostOnly),
-        (Guard::Unclear, _) => return Err(Refusal::Unclear),
-        (Guard::Nodes, Identity::Node(node)) => Who::Node(*node),
-        (Guard::Nodes, _) | (_, Identity::Node(_)) => return Err(Refusal::NodesOnly),
-        (Guard::Role(..), Identity::Vouched(_)) => return Err(Refusal::NothingFit("this cluster".into())),
-        (_, Identity::Vouched(name)) => name.clone().map_or(Who::Nobody, Who::Vouched),
-        (Guard::Open, Identity::Client(shown)) => holder(shown).map_or(Who::Nobody, token),
-        (Guard::Token(workload), Identity::Client(shown)) => {
-            let found = holder(shown)?;
-            is_for_workload(found, workload)?;
+    let principal = match (action.policy(), identity) {
+        (AccessPolicy::Host, _) => return Err(AccessError::HostOnly),
+        (AccessPolicy::Ambiguous, _) => return Err(AccessError::AmbiguousPath),
+        (AccessPolicy::Nodes, Identity::Node(node)) => Principal::Node(*node),
+        (AccessPolicy::Nodes, _) | (_, Identity::Node(_)) => return Err(AccessError::NodesOnly),
+        (AccessPolicy::Role(..), Identity::PreAuthorized(_)) => {
+            return Err(AccessError::MissingCredentials("this cluster".into()));
+        }
+        (_, Identity::PreAuthorized(name)) => {
+            name.clone().map_or(Principal::Anonymous, Principal::PreAuthorized)
+        }
+        (AccessPolicy::Open, Identity::Client(credentials)) => {
+            holder(credentials).map_or(Principal::Anonymous, token)
+        }
+        (AccessPolicy::Token(workload), Identity::Client(credentials)) => {
+            let found = holder(credentials)?;
+            check_workload_scope(found, workload)?;
             token(found)
         }
-        (Guard::Role(needs, target), Identity::Client(shown)) => {
-            let (name, found) = holder(shown)?;
+        (AccessPolicy::Role(needs, target), Identity::Client(credentials)) => {
+            let (name, found) = holder(credentials)?;
             if found.role < needs {
-                return Err(Refusal::TooLittle { name: name.to_owned(), role: found.role, needs });
+                return Err(AccessError::InsufficientRole { name: name.to_owned(), role: found.role, needs });
             }
-            is_for((name, found), target)?;
+            check_scope((name, found), target)?;
             token((name, found))
         }
-        (Guard::Issuer(issuer, audience), Identity::Client(shown)) => match shown {
-            // Those without a subject are many callers, not one.
-            Shown::Issued(issued) if issued.issuer == issuer && issued.audience == audience => {
-                issued.subject.clone().map_or(Who::Nobody, Who::Subject)
+        (AccessPolicy::Issuer(issuer, audience), Identity::Client(credentials)) => match credentials {
+            // Tokens without a subject belong to many different callers, so they are anonymous.
+            Credentials::Issued(issued) if issued.issuer == issuer && issued.audience == audience => {
+                issued.subject.clone().map_or(Principal::Anonymous, Principal::Subject)
             }
-            _ => return Err(Refusal::NothingFit(issuer.to_owned())),
+            _ => return Err(AccessError::MissingCredentials(issuer.to_owned())),
         },
     };
-    Ok(Allowed { who, what })
+    Ok(Permitted { principal, action })
 }
 
-impl Allowed<Run> {
-    /// Who calls, as components are told: `token:NAME`, `jwt:SUBJECT`, or nothing where nobody knows.
+impl Permitted<RunRequest> {
+    /// Returns the caller name that components see: `token:NAME`, `jwt:SUBJECT`, or `None` if anonymous.
     pub fn caller(&self) -> Option<String> {
-        match &self.who {
-            Who::Token { name, .. } => Some(format!("token:{name}")),
-            Who::Subject(subject) => Some(format!("jwt:{subject}")),
-            Who::Vouched(name) => Some(name.clone()),
-            Who::Nobody | Who::Node(_) => None,
+        match &self.principal {
+            Principal::Token { name, .. } => Some(format!("token:{name}")),
+            Principal::Subject(subject) => Some(format!("jwt:{subject}")),
+            Principal::PreAuthorized(name) => Some(name.clone()),
+            Principal::Anonymous | Principal::Node(_) => None,
         }
     }
 
-    /// The version that may run.
+    /// Returns the version that may run.
     pub fn version(&self) -> &Arc<Workload> {
-        &self.what.version
+        &self.action.version
     }
 }
 
-impl Deref for Allowed<Run> {
+impl Deref for Permitted<RunRequest> {
     type Target = Workload;
 
     fn deref(&self) -> &Workload {
-        &self.what.version
+        &self.action.version
     }
 }
 
-impl Allowed<Act> {
-    /// Whose doing it is, for the audit.
+impl Permitted<ClusterAction> {
+    /// Returns the author to record in the audit log.
     pub fn author(&self) -> Author {
-        match &self.who {
-            Who::Token { name, .. } => Author::Token(name.clone()),
-            Who::Node(node) => Author::Node(*node),
-            Who::Nobody | Who::Subject(_) | Who::Vouched(_) => {
+        match &self.principal {
+            Principal::Token { name, .. } => Author::Token(name.clone()),
+            Principal::Node(node) => Author::Node(*node),
+            Principal::Anonymous | Principal::Subject(_) | Principal::PreAuthorized(_) => {
                 unreachable!("each act is for tokens or for nodes, and other nodes decide about none")
             }
         }
     }
 
-    /// What whoever does it may do: for an operation, the role of the token.
+    /// Returns the token's role, or the admin role for a node.
     pub fn role(&self) -> TokenRole {
-        match &self.who {
-            Who::Token { role, .. } => *role,
+        match &self.principal {
+            Principal::Token { role, .. } => *role,
             _ => TokenRole::Admin,
         }
     }

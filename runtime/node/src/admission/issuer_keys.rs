@@ -1,5 +1,5 @@
-//! The public keys of who issues tokens, found by OpenID Connect: its address leads to a description, and
-//! that to the keys.
+//! Fetches a JWT issuer's public keys by OpenID Connect Discovery: first the provider metadata, then the key
+//! set that it points to.
 
 use std::time::Duration;
 
@@ -12,81 +12,79 @@ use hyper_util::rt::TokioIo;
 use jsonwebtoken::jwk::JwkSet;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use shardloom_transport::outside::Trust;
+use shardloom_transport::outbound::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::guests::outgoing::is_never_allowed;
 
-/// Where the description is, by OpenID Connect Discovery 1.0.
-const DESCRIPTION: &str = "/.well-known/openid-configuration";
-/// How long each of both requests may take.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Keys and descriptions of large providers have some ten KiB.
+/// The path of the provider metadata in OpenID Connect Discovery 1.0.
+const METADATA_PATH: &str = "/.well-known/openid-configuration";
+/// The timeout of each of the two requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The keys and metadata of large providers take tens of KiB.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Deserialize)]
-struct Description {
+struct ProviderMetadata {
     issuer: String,
     jwks_uri: String,
 }
 
-/// Asks an issuer for its keys.
-///
-/// # Errors
-/// In words for people, with what was asked.
+/// Fetches an issuer's keys. The error is a human-readable message that includes the URL.
 pub(super) async fn fetch(issuer: &str) -> Result<JwkSet, String> {
-    let description = format!("{}{DESCRIPTION}", issuer.trim_end_matches('/'));
-    let Description { issuer: told, jwks_uri } = get(&description, Place::Named).await?;
-    if told.trim_end_matches('/') != issuer.trim_end_matches('/') {
-        return Err(format!("{description} belongs to the issuer {told:?}: use that issuer in --callers"));
+    let metadata_url = format!("{}{METADATA_PATH}", issuer.trim_end_matches('/'));
+    let ProviderMetadata { issuer: reported, jwks_uri } = get(&metadata_url, AddressPolicy::Any).await?;
+    if reported.trim_end_matches('/') != issuer.trim_end_matches('/') {
+        return Err(format!(
+            "{metadata_url} belongs to the issuer {reported:?}: use that issuer in --callers"
+        ));
     }
-    // The deploy has named the issuer. Where that leads to has to be as safe on the way, and is nowhere
-    // inside.
+    // The deploy named only the issuer. A URL outside it must use HTTPS and must not be an internal address.
     let own = format!("{}/", issuer.trim_end_matches('/'));
-    let place = if jwks_uri.starts_with(&own) { Place::Named } else { Place::Outside };
-    if place == Place::Outside && !jwks_uri.starts_with("https://") {
-        return Err(format!("{description} has the jwks_uri {jwks_uri:?}, which is not an HTTPS URL"));
+    let policy = if jwks_uri.starts_with(&own) { AddressPolicy::Any } else { AddressPolicy::ExternalOnly };
+    if policy == AddressPolicy::ExternalOnly && !jwks_uri.starts_with("https://") {
+        return Err(format!("{metadata_url} has the jwks_uri {jwks_uri:?}, which is not an HTTPS URL"));
     }
-    get(&jwks_uri, place).await
+    get(&jwks_uri, policy).await
 }
 
-/// Where a node may ask.
+/// The addresses that a request may connect to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
-    /// Wherever whoever deploys has named.
-    Named,
-    /// On no machine of the cluster's own, nor on one that only its links reach.
-    Outside,
+enum AddressPolicy {
+    /// Any address, because the deployer chose the URL.
+    Any,
+    /// No loopback, link-local, multicast or broadcast address.
+    ExternalOnly,
 }
 
-async fn get<T: DeserializeOwned>(address: &str, place: Place) -> Result<T, String> {
+async fn get<T: DeserializeOwned>(address: &str, policy: AddressPolicy) -> Result<T, String> {
     let failed = |error: &dyn std::fmt::Display| format!("{address}: {error}");
     let uri: Uri = address.parse().map_err(|error| failed(&error))?;
-    let body = timeout(ANSWER_MAX, exchange(&uri, place)).await;
+    let body = timeout(REQUEST_TIMEOUT, exchange(&uri, policy)).await;
     let body = body.map_err(|_| failed(&"the request timed out"))?.map_err(|error| failed(&error))?;
     serde_json::from_slice(&body).map_err(|error| failed(&error))
 }
 
-async fn exchange(uri: &Uri, place: Place) -> Result<Bytes, String> {
+async fn exchange(uri: &Uri, policy: AddressPolicy) -> Result<Bytes, String> {
     let host = uri.host().ok_or("the URL has no host")?;
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let tls = uri.scheme_str() == Some("https");
     let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
     let stream = TcpStream::connect((bare, port)).await.map_err(|error| error.to_string())?;
     let reached = stream.peer_addr().map_err(|error| error.to_string())?.ip();
-    if place == Place::Outside && is_never_allowed(reached.to_canonical()) {
+    if policy == AddressPolicy::ExternalOnly && is_never_allowed(reached.to_canonical()) {
         return Err(format!("the host resolves to the internal address {reached}"));
     }
     if !tls {
-        return ask(stream, uri).await;
+        return send_get(stream, uri).await;
     }
-    let trust = Trust::of_system().map_err(|error| error.to_string())?;
-    ask(trust.secure(bare, stream).await.map_err(|error| error.to_string())?, uri).await
+    let trust = TrustStore::system().map_err(|error| error.to_string())?;
+    send_get(trust.connect(bare, stream).await.map_err(|error| error.to_string())?, uri).await
 }
 
-async fn ask(
+async fn send_get(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     uri: &Uri,
 ) -> Result<Bytes, String> {
@@ -107,7 +105,7 @@ async fn ask(
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
         body.map(|body| body.to_bytes()).map_err(|error| error.to_string())
     };
-    // The connection moves only while it is polled, and ends with the answer.
+    // The connection makes progress only while it is polled. It is dropped once the response is read.
     let connection = async move {
         let _ = connection.await;
         std::future::pending().await

@@ -1,4 +1,4 @@
-//! Whether a JSON Web Token is one of an issuer, for a workload, and of whom.
+//! Verifies a JSON Web Token's issuer and audience, and extracts its subject.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,15 +17,15 @@ use crate::problem::{Code, INVALID_TOKEN, Problem};
 /// How often the background task looks for keys to refresh.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The age at which keys are refreshed. With [`REFRESH_INTERVAL`], a withdrawn key works for ten minutes.
-const FRESH: Duration = Duration::from_secs(540);
+const REFRESH_AGE: Duration = Duration::from_secs(540);
 /// Issuers that are refreshed concurrently, so that a few unreachable ones do not delay the others.
 const REFRESHES_MAX: usize = 16;
-/// How long they are used where the issuer does not answer.
+/// How long cached keys are used while the issuer is unreachable.
 const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How often an issuer is asked at most, whatever tokens come.
-const ASKED_EVERY: Duration = Duration::from_secs(10);
+/// The minimum interval between fetches from one issuer, whatever tokens arrive.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
-/// What is signed by a key that nobody else has. Those with one secret for both sides are none.
+/// Asymmetric algorithms only. Shared-secret algorithms are not accepted.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -42,7 +42,7 @@ const ALGORITHMS: [Algorithm; 9] = [
 ///
 /// A caller whose key is cached never waits for the issuer.
 #[derive(Debug, Default)]
-pub(super) struct Issuers(Mutex<HashMap<String, Arc<Issuer>>>);
+pub(super) struct IssuerCache(Mutex<HashMap<String, Arc<Issuer>>>);
 
 #[derive(Debug, Default)]
 struct Issuer {
@@ -64,11 +64,11 @@ impl Issuer {
         (cached.fetched.elapsed() < age_max).then_some(cached.keys)
     }
 
-    /// Fetches the keys, unless a fetch started within [`ASKED_EVERY`] before this call.
+    /// Fetches the keys, unless a fetch started within [`FETCH_INTERVAL_MIN`] before this call.
     async fn update(&self, address: &str) {
         let called = Instant::now();
         let mut last_fetch = self.last_fetch.lock().await;
-        if last_fetch.is_some_and(|last| called < last + ASKED_EVERY) {
+        if last_fetch.is_some_and(|last| called < last + FETCH_INTERVAL_MIN) {
             return;
         }
         let fetched = *last_fetch.insert(Instant::now());
@@ -77,8 +77,12 @@ impl Issuer {
                 let cached = CachedKeys { keys: Arc::new(keys), fetched };
                 *self.cached.lock().unwrap_or_else(PoisonError::into_inner) = Some(cached);
             }
-            Err(trouble) => {
-                tracing::warn!(issuer = address, trouble, "failed to fetch the JWT issuer's signing keys");
+            Err(error) => {
+                tracing::warn!(
+                    issuer = address,
+                    trouble = error,
+                    "failed to fetch the JWT issuer's signing keys"
+                );
             }
         }
     }
@@ -89,19 +93,17 @@ struct Claims {
     sub: Option<String>,
 }
 
-impl Issuers {
-    /// Whose token this is: its subject, if it names one.
-    ///
-    /// # Errors
-    /// `unauthenticated` with what is wrong with it, or that the keys of the issuer cannot be had.
-    pub(super) async fn subject(
+impl IssuerCache {
+    /// Verifies a token and returns its subject, if it has one. Fails with `unauthenticated` if the token is
+    /// invalid, or with `issuer-unavailable` if the issuer's keys cannot be fetched.
+    pub(super) async fn verify(
         &self,
         token: &[u8],
         issuer: &str,
         audience: &str,
     ) -> Result<Option<String>, Problem> {
-        let denied = |words: &str| {
-            let problem = Problem::new(Code::Unauthenticated, format!("invalid token: {words}"));
+        let denied = |message: &str| {
+            let problem = Problem::new(Code::Unauthenticated, format!("invalid token: {message}"));
             Problem { challenge: Some(INVALID_TOKEN.to_owned()), ..problem }
         };
         let head = decode_header(token).map_err(|_| denied("it is not a JSON Web Token"))?;
@@ -112,13 +114,13 @@ impl Issuers {
         let key = key.ok_or_else(|| denied(&format!("{issuer} has no key with the token's key ID")))?;
         let key =
             DecodingKey::from_jwk(&key).map_err(|_| denied("the issuer's key type is not supported"))?;
-        let mut wanted = Validation::new(head.alg);
-        wanted.validate_nbf = true;
-        wanted.set_audience(&[audience]);
+        let mut validation = Validation::new(head.alg);
+        validation.validate_nbf = true;
+        validation.set_audience(&[audience]);
         let bare = issuer.trim_end_matches('/');
-        wanted.set_issuer(&[bare.to_owned(), format!("{bare}/")]);
-        wanted.set_required_spec_claims(&["exp", "iss", "aud"]);
-        let claims = decode::<Claims>(token, &key, &wanted).map_err(|error| {
+        validation.set_issuer(&[bare.to_owned(), format!("{bare}/")]);
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        let claims = decode::<Claims>(token, &key, &validation).map_err(|error| {
             denied(&match error.kind() {
                 ErrorKind::ExpiredSignature => "it has expired".to_owned(),
                 ErrorKind::ImmatureSignature => "it is not valid yet".to_owned(),
@@ -134,24 +136,24 @@ impl Issuers {
         Ok(claims.claims.sub.filter(|subject| !subject.is_empty()))
     }
 
-    /// The key of that name, or the only one where the token names none.
+    /// Returns the key with this ID or, if the token names none, the issuer's only key.
     async fn key(&self, issuer: &str, name: Option<&str>) -> Result<Option<Jwk>, Problem> {
         let entry = Arc::clone(self.entries().entry(issuer.to_owned()).or_default());
-        if let Some(key) = entry.keys(STALE_MAX).and_then(|keys| pick(&keys, name)) {
+        if let Some(key) = entry.keys(STALE_MAX).and_then(|keys| find_signing_key(&keys, name)) {
             return Ok(Some(key));
         }
         entry.update(issuer).await;
         // The cause goes only to the node's log, because callers are unauthenticated.
-        let words = "cannot verify the token: failed to fetch the issuer's signing keys";
-        let keys = entry.keys(STALE_MAX).ok_or_else(|| Problem::new(Code::IssuerUnavailable, words))?;
-        Ok(pick(&keys, name))
+        let message = "cannot verify the token: failed to fetch the issuer's signing keys";
+        let keys = entry.keys(STALE_MAX).ok_or_else(|| Problem::new(Code::IssuerUnavailable, message))?;
+        Ok(find_signing_key(&keys, name))
     }
 
     /// Drops the issuers that are not in use, and refreshes the old keys of the others.
     pub(super) async fn refresh(&self, in_use: &BTreeSet<String>) {
         self.entries().retain(|address, _| in_use.contains(address));
         let mut due = self.entries().clone();
-        due.retain(|_, issuer| issuer.keys(FRESH).is_none());
+        due.retain(|_, issuer| issuer.keys(REFRESH_AGE).is_none());
         let update = |(address, issuer): (String, Arc<Issuer>)| async move { issuer.update(&address).await };
         stream::iter(due).for_each_concurrent(REFRESHES_MAX, update).await;
     }
@@ -161,7 +163,7 @@ impl Issuers {
     }
 }
 
-fn pick(keys: &JwkSet, name: Option<&str>) -> Option<Jwk> {
+fn find_signing_key(keys: &JwkSet, name: Option<&str>) -> Option<Jwk> {
     let signs = |key: &&Jwk| !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption));
     match name {
         Some(name) => {
@@ -183,18 +185,18 @@ mod tests {
     use super::*;
 
     /// An issuer that accepts connections and never replies, and a cache that has its key `known`.
-    async fn unresponsive_issuer(age: Duration) -> (TcpListener, String, Issuers) {
+    async fn unresponsive_issuer(age: Duration) -> (TcpListener, String, IssuerCache) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         let keys = json!({ "keys": [{ "kty": "RSA", "kid": "known", "n": "AQAB", "e": "AQAB" }] });
         let keys = Arc::new(serde_json::from_value(keys).unwrap());
         let cached = Mutex::new(Some(CachedKeys { keys, fetched: Instant::now() - age }));
-        let issuers = Issuers::default();
+        let issuers = IssuerCache::default();
         issuers.entries().insert(address.clone(), Arc::new(Issuer { cached, ..Issuer::default() }));
         (listener, address, issuers)
     }
 
-    fn is_cached(issuers: &Issuers, address: &str) -> bool {
+    fn is_cached(issuers: &IssuerCache, address: &str) -> bool {
         matches!(issuers.key(address, Some("known")).now_or_never(), Some(Ok(Some(_))))
     }
 
@@ -211,7 +213,7 @@ mod tests {
 
     #[tokio::test]
     async fn old_keys_are_refreshed_in_background() {
-        let (listener, address, issuers) = unresponsive_issuer(FRESH).await;
+        let (listener, address, issuers) = unresponsive_issuer(REFRESH_AGE).await;
         assert!(is_cached(&issuers, &address));
         let in_use = BTreeSet::from([address.clone()]);
         let mut refresh = Box::pin(issuers.refresh(&in_use));

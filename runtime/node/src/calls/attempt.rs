@@ -1,10 +1,10 @@
-//! Whether a call is made for the first time.
+//! Distinguishes a call's first attempt from its retries.
 
-/// Whether a call may have been carried out by an attempt before.
+/// Whether an earlier attempt may have executed the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attempt {
-    /// It cannot: this is the first.
+    /// No earlier attempt can have run.
     First,
-    /// It may: the log is asked first.
+    /// An earlier attempt may have run, so the log is checked first.
     Repeated,
 }

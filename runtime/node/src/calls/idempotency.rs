@@ -1,17 +1,14 @@
-//! Which idempotency keys a request may have. What is kept for them is in [`shardloom_objects::replies`].
+//! Validates idempotency keys. [`shardloom_objects::replies`] stores their replies.
 
 use shardloom_host::fields;
 pub use shardloom_objects::replies::HEADER;
 
 use crate::problem::{Code, Problem};
 
-/// The longest key, in bytes: as long as any name that clients make up.
+/// The maximum key length in bytes, which fits any key that clients generate.
 pub const KEY_BYTES_MAX: usize = 255;
 
-/// Checks the key of a request, if it has one.
-///
-/// # Errors
-/// `bad-request` for a key that cannot be one.
+/// Validates the request's idempotency key, if it has one. Fails with `bad-request`.
 pub fn check(headers: &[(String, String)]) -> Result<(), Problem> {
     // Count the bytes that the client sent: as text, each byte of a value that is not UTF-8 takes three.
     let keys = headers.iter().filter(|(name, _)| name == HEADER);

@@ -1,8 +1,7 @@
-//! How many calls, and how many bytes of them, a node has taken and not answered: bounded, so that callers
-//! cannot fill its memory.
+//! Limits the number and size of a node's in-flight calls, so that callers cannot exhaust its memory.
 //!
-//! Nobody knows how large a reply will be. So a call is held against what is in use three times: when it
-//! comes, when its turn has come, and when its guest has answered, before anything is written.
+//! The size of a reply is unknown in advance, so a call is checked three times: when it arrives, when it
+//! starts, and when its guest has replied but nothing is written yet.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,9 +11,9 @@ use prometheus_client::metrics::gauge::Gauge;
 
 use crate::problem::{Code, Problem};
 
-/// The two bounds and what is in use of them.
+/// The limits on in-flight calls and bytes, and the current usage.
 #[derive(Debug)]
-pub struct InFlight {
+pub struct InFlightLimiter {
     calls: AtomicU64,
     bytes: AtomicU64,
     calls_max: u64,
@@ -22,186 +21,184 @@ pub struct InFlight {
     gauge: Gauge,
 }
 
-/// Replies up to this size are not counted once the call is over: connections are bounded, and each has one.
+/// Replies up to this size are not counted after the call ends, because connections are limited and each has
+/// one reply.
 const SMALL_REPLY_BYTES: usize = 64 << 10;
-/// How many times the bound the replies of calls that are carried out may fill: to lose one is the last
+/// The factor by which replies of executed calls may exceed the byte limit. Dropping such a reply is the last
 /// resort.
-const HELD_BOUNDS_MAX: u64 = 2;
+const REPLY_OVERCOMMIT_FACTOR: u64 = 2;
 
 tokio::task_local! {
-    /// That of the connection whose request the task answers.
-    static SHARE: Arc<Share>;
+    /// The budget of the connection whose request this task handles.
+    static BUDGET: Arc<ConnectionBudget>;
 }
 
-/// What one connection may leave unread: else a single client that does not read would have all others
-/// refused.
+/// The limit on one connection's unread replies. Without it, a single client that does not read could cause
+/// all others to be rejected.
 #[derive(Debug)]
-pub struct Share {
+pub struct ConnectionBudget {
     bytes: AtomicU64,
     bytes_max: u64,
 }
 
-impl Share {
-    /// That of a new connection.
-    pub fn new(bytes_max: u64) -> Arc<Share> {
-        Arc::new(Share { bytes: AtomicU64::new(0), bytes_max })
+impl ConnectionBudget {
+    pub fn new(bytes_max: u64) -> Arc<ConnectionBudget> {
+        Arc::new(ConnectionBudget { bytes: AtomicU64::new(0), bytes_max })
     }
 
-    /// Answers a request of the connection.
-    pub async fn answer<T>(self: Arc<Share>, request: impl Future<Output = T>) -> T {
-        SHARE.scope(self, request).await
+    /// Runs `request` with its replies charged to this budget.
+    pub async fn scope<T>(self: Arc<ConnectionBudget>, request: impl Future<Output = T>) -> T {
+        BUDGET.scope(self, request).await
     }
 
     fn check(&self) -> Result<(), Problem> {
         if self.bytes.load(Ordering::Relaxed) < self.bytes_max {
             return Ok(());
         }
-        let words = "too many unread replies on this connection: read them before sending more calls";
-        Err(Problem::new(Code::Overloaded, words))
+        let message = "too many unread replies on this connection: read them before sending more calls";
+        Err(Problem::new(Code::Overloaded, message))
     }
 }
 
-/// The room that one call takes, until it is dropped.
+/// One call's share of the in-flight limits, released on drop.
 #[derive(Debug)]
-pub struct Room {
+pub struct InFlightPermit {
     bytes: u64,
-    /// Its reply: as expected while the guest runs, then as given.
-    reply: Reply,
+    /// The reply's expected size while the guest runs, and its actual size afterwards.
+    reply: ReplyReservation,
 }
 
-/// Bytes of a reply, counted until it is dropped.
+/// The bytes of a reply, counted until drop.
 #[derive(Debug)]
-struct Reply {
-    of: Arc<InFlight>,
-    share: Option<Arc<Share>>,
+struct ReplyReservation {
+    limiter: Arc<InFlightLimiter>,
+    budget: Option<Arc<ConnectionBudget>>,
     bytes: AtomicU64,
 }
 
-impl Reply {
-    fn of(in_flight: &Arc<InFlight>) -> Reply {
-        let share = SHARE.try_with(Arc::clone).ok();
-        Reply { of: Arc::clone(in_flight), share, bytes: AtomicU64::new(0) }
+impl ReplyReservation {
+    fn new(in_flight: &Arc<InFlightLimiter>) -> ReplyReservation {
+        let budget = BUDGET.try_with(Arc::clone).ok();
+        ReplyReservation { limiter: Arc::clone(in_flight), budget, bytes: AtomicU64::new(0) }
     }
 
-    /// Counts so many, in place of those before.
+    /// Replaces the reserved size with `bytes`.
     fn set(&self, bytes: u64) {
-        let more = bytes.wrapping_sub(self.bytes.swap(bytes, Ordering::Relaxed));
-        if more == 0 {
+        let delta = bytes.wrapping_sub(self.bytes.swap(bytes, Ordering::Relaxed));
+        if delta == 0 {
             return;
         }
-        self.of.bytes.fetch_add(more, Ordering::Relaxed);
-        if let Some(share) = &self.share {
-            share.bytes.fetch_add(more, Ordering::Relaxed);
+        self.limiter.bytes.fetch_add(delta, Ordering::Relaxed);
+        if let Some(budget) = &self.budget {
+            budget.bytes.fetch_add(delta, Ordering::Relaxed);
         }
     }
 }
 
-impl Drop for Reply {
+impl Drop for ReplyReservation {
     fn drop(&mut self) {
         self.set(0);
     }
 }
 
-impl InFlight {
-    /// Sets the bounds; `gauge` shows the calls.
-    pub fn new(calls_max: u64, bytes_max: u64, gauge: Gauge) -> Arc<InFlight> {
-        Arc::new(InFlight { calls: AtomicU64::new(0), bytes: AtomicU64::new(0), calls_max, bytes_max, gauge })
+impl InFlightLimiter {
+    /// Creates a limiter that reports the number of calls to `gauge`.
+    pub fn new(calls_max: u64, bytes_max: u64, gauge: Gauge) -> Arc<InFlightLimiter> {
+        Arc::new(InFlightLimiter {
+            calls: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+            calls_max,
+            bytes_max,
+            gauge,
+        })
     }
 
-    /// Makes room for a call with a body of up to `bytes`.
-    ///
-    /// # Errors
-    /// `overloaded`, if either bound is reached, or the caller's connection has left too much unread.
-    pub fn enter(self: &Arc<Self>, bytes: u64) -> Result<Room, Problem> {
-        // The room exists from here on: where a bound is found exceeded, dropping it gives back what was
-        // taken.
-        let room = Room { bytes, reply: Reply::of(self) };
+    /// Admits a call with a body of up to `bytes`. Fails with `overloaded` if either limit is reached, or the
+    /// caller's connection has too many unread replies.
+    pub fn enter(self: &Arc<Self>, bytes: u64) -> Result<InFlightPermit, Problem> {
+        // Create the permit first, so that dropping it undoes the increments if a limit is exceeded.
+        let permit = InFlightPermit { bytes, reply: ReplyReservation::new(self) };
         let calls = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
         let bytes = self.bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
         self.gauge.inc();
         if calls > self.calls_max || bytes > self.bytes_max {
             return Err(overloaded());
         }
-        room.reply.share.as_ref().map_or(Ok(()), |share| share.check())?;
-        Ok(room)
+        permit.reply.budget.as_ref().map_or(Ok(()), |budget| budget.check())?;
+        Ok(permit)
     }
 
-    /// Counts a reply until its bytes are gone, however slowly its caller reads. Its call cannot be taken
-    /// back, so it is taken beyond the bound as well; then the next calls are refused.
+    /// Counts a reply until its bytes are dropped, however slowly the caller reads. The call cannot be
+    /// undone, so the reply is accepted even beyond the limit, and later calls are rejected instead.
     ///
-    /// # Errors
-    /// `owner-lost`, far beyond the bound: other nodes have answered more than callers read here.
-    pub fn hold(self: &Arc<Self>, reply: Bytes) -> Result<Bytes, Problem> {
+    /// Fails with `owner-lost` far beyond the limit, which happens if other nodes reply faster than this
+    /// node's callers read.
+    pub fn track_reply(self: &Arc<Self>, reply: Bytes) -> Result<Bytes, Problem> {
         if reply.len() <= SMALL_REPLY_BYTES {
             return Ok(reply);
         }
-        if self.bytes.load(Ordering::Relaxed) > self.bytes_max.saturating_mul(HELD_BOUNDS_MAX) {
-            let words =
+        if self.bytes.load(Ordering::Relaxed) > self.bytes_max.saturating_mul(REPLY_OVERCOMMIT_FACTOR) {
+            let message =
                 "the call was executed, but this node cannot buffer its reply: too many replies are unread";
-            return Err(Problem::new(Code::OwnerLost, words));
+            return Err(Problem::new(Code::OwnerLost, message));
         }
-        let counted = Reply::of(self);
+        let counted = ReplyReservation::new(self);
         counted.set(reply.len() as u64);
-        Ok(Bytes::from_owner(Held { reply, _counted: counted }))
+        Ok(Bytes::from_owner(TrackedReply { reply, _counted: counted }))
     }
 
-    /// How many calls are in flight now.
+    /// Returns the number of calls in flight.
     pub fn calls(&self) -> u64 {
         self.calls.load(Ordering::Relaxed)
     }
 }
 
-impl Room {
-    /// Makes room for so many bytes more.
-    ///
-    /// # Errors
-    /// `overloaded`, if the bound is reached.
+impl InFlightPermit {
+    /// Reserves `bytes` more. Fails with `overloaded` if that exceeds the limit.
     pub fn grow(&mut self, bytes: u64) -> Result<(), Problem> {
         self.bytes += bytes;
-        let in_flight = &self.reply.of;
-        let taken = in_flight.bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        if taken > in_flight.bytes_max { Err(overloaded()) } else { Ok(()) }
+        let in_flight = &self.reply.limiter;
+        let total = in_flight.bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
+        if total > in_flight.bytes_max { Err(overloaded()) } else { Ok(()) }
     }
 
-    /// Whether the call may begin, after all that others have left unread since it came. It takes room for a
-    /// reply of the size that is expected: to be refused before it runs costs less than after.
-    ///
-    /// # Errors
-    /// `overloaded`, if not.
-    pub fn begin(&self, reply_bytes: usize) -> Result<(), Problem> {
+    /// Checks that the call may start, given the replies left unread since it arrived, and reserves the
+    /// expected reply size. Rejecting a call before it runs is cheaper than afterwards. Fails with
+    /// `overloaded`.
+    pub fn start(&self, reply_bytes: usize) -> Result<(), Problem> {
         self.reply.set(0);
-        if self.reply.of.bytes.load(Ordering::Relaxed) > self.reply.of.bytes_max {
+        if self.reply.limiter.bytes.load(Ordering::Relaxed) > self.reply.limiter.bytes_max {
             return Err(overloaded());
         }
-        self.reply.share.as_ref().map_or(Ok(()), |share| share.check())?;
-        self.reply.set(counted(reply_bytes));
+        self.reply.budget.as_ref().map_or(Ok(()), |budget| budget.check())?;
+        self.reply.set(counted_bytes(reply_bytes));
         Ok(())
     }
 
-    /// Counts the reply that the guest has given, and says so, unless it is larger than expected and calls
-    /// beside it have taken all room.
+    /// Reserves the size of the guest's actual reply. Returns false if it is larger than expected and other
+    /// calls have used up the capacity.
     #[must_use]
-    pub fn keep(&self, reply: &Bytes) -> bool {
-        if counted(reply.len()) > self.reply.bytes.load(Ordering::Relaxed) {
-            return self.begin(reply.len()).is_ok();
+    pub fn try_reserve_reply(&self, reply: &Bytes) -> bool {
+        if counted_bytes(reply.len()) > self.reply.bytes.load(Ordering::Relaxed) {
+            return self.start(reply.len()).is_ok();
         }
-        self.reply.set(counted(reply.len()));
+        self.reply.set(counted_bytes(reply.len()));
         true
     }
 }
 
-/// What is counted of a reply of this size.
-fn counted(reply_bytes: usize) -> u64 {
+/// Returns the number of bytes to count for a reply of this size.
+fn counted_bytes(reply_bytes: usize) -> u64 {
     if reply_bytes > SMALL_REPLY_BYTES { reply_bytes as u64 } else { 0 }
 }
 
-/// A reply on its way to its caller.
-struct Held {
+/// A reply that stays counted until the caller has read it.
+struct TrackedReply {
     reply: Bytes,
-    _counted: Reply,
+    _counted: ReplyReservation,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for TrackedReply {
     fn as_ref(&self) -> &[u8] {
         &self.reply
     }
@@ -215,9 +212,9 @@ fn overloaded() -> Problem {
     )
 }
 
-impl Drop for Room {
+impl Drop for InFlightPermit {
     fn drop(&mut self) {
-        let in_flight = &self.reply.of;
+        let in_flight = &self.reply.limiter;
         in_flight.calls.fetch_sub(1, Ordering::Relaxed);
         in_flight.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         in_flight.gauge.dec();
@@ -229,8 +226,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_over_a_bound_is_refused_and_takes_nothing() {
-        let in_flight = InFlight::new(2, 100, Gauge::default());
+    fn rejected_call_reserves_nothing() {
+        let in_flight = InFlightLimiter::new(2, 100, Gauge::default());
         let first = in_flight.enter(90).unwrap();
         assert_eq!(in_flight.enter(11).unwrap_err().code, Code::Overloaded);
         let second = in_flight.enter(10).unwrap();
@@ -245,43 +242,45 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_read_is_refused_and_nobody_else() {
-        let (in_flight, share) = (InFlight::new(10, 10 << 20, Gauge::default()), Share::new(1 << 20));
+    async fn only_slow_reader_is_rejected() {
+        let (in_flight, budget) =
+            (InFlightLimiter::new(10, 10 << 20, Gauge::default()), ConnectionBudget::new(1 << 20));
         let reply = || Bytes::from(vec![0; 1 << 20]);
-        let (waits, unread) =
-            Arc::clone(&share).answer(async { (in_flight.enter(0).unwrap(), in_flight.hold(reply())) }).await;
-        let again = Arc::clone(&share).answer(async { in_flight.enter(0).map(drop) });
+        let (queued, unread) = Arc::clone(&budget)
+            .scope(async { (in_flight.enter(0).unwrap(), in_flight.track_reply(reply())) })
+            .await;
+        let again = Arc::clone(&budget).scope(async { in_flight.enter(0).map(drop) });
         assert_eq!(again.await.unwrap_err().code, Code::Overloaded);
-        assert_eq!(waits.begin(0).unwrap_err().code, Code::Overloaded, "one that came before the reply");
+        assert_eq!(queued.start(0).unwrap_err().code, Code::Overloaded, "one that came before the reply");
         let other = in_flight.enter(0).unwrap();
-        assert!(other.begin(0).is_ok());
+        assert!(other.start(0).is_ok());
         drop(unread);
-        assert!(waits.begin(0).is_ok());
-        // What all have left unread together is bounded, too.
-        let replies: Vec<_> = (0..11).map(|_| in_flight.hold(reply())).collect();
-        assert!(other.begin(0).is_err() && !other.keep(&reply()));
+        assert!(queued.start(0).is_ok());
+        // The total of all unread replies is limited too.
+        let replies: Vec<_> = (0..11).map(|_| in_flight.track_reply(reply())).collect();
+        assert!(other.start(0).is_err() && !other.try_reserve_reply(&reply()));
         drop(replies);
-        assert!(other.keep(&reply()));
+        assert!(other.try_reserve_reply(&reply()));
         assert_eq!(in_flight.bytes.load(Ordering::Relaxed), 1 << 20);
-        drop((other, waits));
-        assert_eq!(in_flight.bytes.load(Ordering::Relaxed) + share.bytes.load(Ordering::Relaxed), 0);
+        drop((other, queued));
+        assert_eq!(in_flight.bytes.load(Ordering::Relaxed) + budget.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
-    fn replies_of_other_nodes_are_held_up_to_twice_the_bound() {
-        let in_flight = InFlight::new(10, 4 << 20, Gauge::default());
-        let held: Vec<_> = (0..20).map(|_| in_flight.hold(vec![0; 1 << 20].into())).collect();
+    fn forwarded_replies_may_double_limit() {
+        let in_flight = InFlightLimiter::new(10, 4 << 20, Gauge::default());
+        let held: Vec<_> = (0..20).map(|_| in_flight.track_reply(vec![0; 1 << 20].into())).collect();
         assert_eq!(held.iter().flatten().count(), 9);
         assert_eq!(held[9].as_ref().unwrap_err().code, Code::OwnerLost);
-        assert!(in_flight.hold("a small one".into()).is_ok());
+        assert!(in_flight.track_reply("a small one".into()).is_ok());
     }
 
     #[test]
-    fn a_reply_that_is_expected_has_its_room_before_the_guest_runs() {
-        let in_flight = InFlight::new(10, 1 << 20, Gauge::default());
+    fn expected_reply_is_reserved_early() {
+        let in_flight = InFlightLimiter::new(10, 1 << 20, Gauge::default());
         let [first, second] = [(); 2].map(|()| in_flight.enter(0).unwrap());
-        first.begin(2 << 20).unwrap();
-        assert!(second.begin(0).is_err());
-        assert!(first.keep(&"a small one after all".into()) && second.begin(0).is_ok());
+        first.start(2 << 20).unwrap();
+        assert!(second.start(0).is_err());
+        assert!(first.try_reserve_reply(&"a small one after all".into()) && second.start(0).is_ok());
     }
 }

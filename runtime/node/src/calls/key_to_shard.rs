@@ -1,38 +1,35 @@
-//! From a key to its shard, by the workload's shard function if it has one.
+//! Maps a key to its shard, using the workload's shard function if it has one.
 
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key;
 
-use crate::guests::Guests;
+use crate::guests::GuestRuntime;
 use crate::view::{View, Workload};
 
-/// Why a key has no shard; for people.
+/// The reason that a key could not be mapped to a shard, as a human-readable message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NoShard {
-    /// The shard function cannot be had here now.
+pub enum ShardLookupError {
+    /// The shard function could not be loaded on this node.
     #[error("{0}")]
     NotLoaded(String),
-    /// It gives none.
+    /// The shard function did not return a shard.
     #[error("{0}")]
-    NotGiven(String),
+    FunctionFailed(String),
 }
 
-/// The shard of a key.
-///
-/// # Errors
-/// The shard function gives none.
+/// Returns the shard of a key.
 pub async fn shard_of(
-    guests: &Guests,
+    guests: &GuestRuntime,
     view: &View,
     workload: &Workload,
     key: &str,
-) -> Result<ShardId, NoShard> {
+) -> Result<ShardId, ShardLookupError> {
     let Some(component) = &workload.spec.shard_function else {
         return Ok(key::shard_of_str(key, view.shard_count()));
     };
-    // Boxed, since every call would carry the room for what the first one loads.
+    // Boxed to keep the future of every call small. Only the first call loads the function.
     let function = Box::pin(guests.shard_function(component)).await;
-    let function = function.map_err(|error| NoShard::NotLoaded(error.to_string()))?;
+    let function = function.map_err(|error| ShardLookupError::NotLoaded(error.to_string()))?;
     let shard = function.shard_of(key, view.shard_count());
-    shard.map(ShardId).map_err(|error| NoShard::NotGiven(error.to_string()))
+    shard.map(ShardId).map_err(|error| ShardLookupError::FunctionFailed(error.to_string()))
 }

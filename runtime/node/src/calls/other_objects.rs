@@ -1,79 +1,76 @@
-//! The way from a guest to the objects that it asks, and to the followers that get its hints.
+//! Connects a guest to the objects that it queries, and to the subscribers of its ephemeral events.
 
 use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use shardloom_host::{Ask, Others, Unanswered};
+use shardloom_host::{GuestQuery, GuestQueryError, ObjectGateway};
 use shardloom_objects::feed;
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::live::{Event, Hint, News, ObjectName};
+use shardloom_protocol::live::{EphemeralEvent, FeedEvent, FeedNotification, ObjectName};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::{mpsc, oneshot};
 
-use super::follow_up::audience::{Audience, Commit};
+use super::follow_up::subscriptions::{CommitBarrier, Subscriptions};
 use crate::cluster::ClusterClient;
 use crate::cluster::workload_state::WorkloadState;
 
-/// Questions of guests that wait to be sent on their way; more guests wait for room.
+/// The capacity of the guest query queue. Guests wait while it is full.
 const WAITING_MAX: usize = 1_024;
 
-/// A question, and where its answer goes.
-pub type Asked = (Ask, oneshot::Sender<Result<Vec<u8>, Unanswered>>);
+/// A query and its reply channel.
+pub type PendingQuery = (GuestQuery, oneshot::Sender<Result<Vec<u8>, GuestQueryError>>);
 
-/// The questions of this node's guests. They are routed in tasks of their own: a guest's stack may be nearly
-/// full.
+/// The queue of queries from this node's guests. They are routed on separate tasks, because a guest's stack
+/// may be nearly full.
 #[derive(Debug)]
-pub struct Asks {
-    sender: mpsc::Sender<Asked>,
-    /// For the one task that has them routed.
-    pub waiting: tokio::sync::Mutex<mpsc::Receiver<Asked>>,
+pub struct QueryQueue {
+    sender: mpsc::Sender<PendingQuery>,
+    /// The receiver for the single task that routes the queries.
+    pub waiting: tokio::sync::Mutex<mpsc::Receiver<PendingQuery>>,
 }
 
-impl Default for Asks {
-    fn default() -> Asks {
+impl Default for QueryQueue {
+    fn default() -> QueryQueue {
         let (sender, waiting) = mpsc::channel(WAITING_MAX);
-        Asks { sender, waiting: waiting.into() }
+        QueryQueue { sender, waiting: waiting.into() }
     }
 }
 
-/// That way for one version of a workload.
-pub struct WayOut {
-    /// Where the state of shards is.
+/// The outlet for the queries and ephemeral events of one workload version.
+pub struct GuestEgress {
     pub cluster: Arc<ClusterClient>,
-    /// Where questions go.
-    pub asks: Arc<Asks>,
-    /// Where hints go.
-    pub audience: Arc<Audience>,
-    /// What the version may reach.
+    pub queries: Arc<QueryQueue>,
+    pub subscriptions: Arc<Subscriptions>,
+    /// The version's grants.
     pub grants: Vec<Grant>,
 }
 
-impl Others for WayOut {
-    fn ask(&self, ask: Ask) -> BoxFuture<'static, Result<Vec<u8>, Unanswered>> {
-        let (from, to) = (&ask.from.workload, &ask.to.workload);
-        if from != to && !self.grants.iter().any(|grant| grant.allows_questions(to)) {
-            let words = format!("{from} is not allowed to query {to:?}: deploy it with --grant ask:{to}");
-            return std::future::ready(Err(Unanswered::Refused(words))).boxed();
+impl ObjectGateway for GuestEgress {
+    fn query(&self, query: GuestQuery) -> BoxFuture<'static, Result<Vec<u8>, GuestQueryError>> {
+        let (from, to) = (&query.from.workload, &query.to.workload);
+        if from != to && !self.grants.iter().any(|grant| grant.allows_queries(to)) {
+            let message = format!("{from} is not allowed to query {to:?}: deploy it with --grant ask:{to}");
+            return std::future::ready(Err(GuestQueryError::NotAllowed(message))).boxed();
         }
-        let (sender, (reply, answer)) = (self.asks.sender.clone(), oneshot::channel());
+        let (sender, (reply, answer)) = (self.queries.sender.clone(), oneshot::channel());
         async move {
-            let _ = sender.send((ask, reply)).await;
-            answer.await.unwrap_or_else(|_| Err(Unanswered::Failed("the node is shutting down".into())))
+            let _ = sender.send((query, reply)).await;
+            answer.await.unwrap_or_else(|_| Err(GuestQueryError::Failed("the node is shutting down".into())))
         }
         .boxed()
     }
 
-    fn hint(&self, at: (ShardId, Epoch), object: ObjectName, event: Event) {
-        if self.audience.of(&object).is_empty() {
+    fn send_ephemeral(&self, at: (ShardId, Epoch), object: ObjectName, event: FeedEvent) {
+        if self.subscriptions.subscribed_nodes(&object).is_empty() {
             return;
         }
         let Some(state) = self.cluster.state(at.0, at.1) else { return };
         let rows = WorkloadState::new(Arc::clone(&state), object.workload.as_str().into());
         let Ok(Some(after)) = feed::head(&rows, &object.key) else { return };
-        let upto = feed::hinted_after(AllRules, state.last());
-        let commit = Commit { at, upto, committed: state.committed() };
-        self.audience.tell(object, News::Hint(Hint { after, event }), commit);
+        let upto = feed::ephemeral_event_gate(AllRules, state.last());
+        let commit = CommitBarrier { at, upto, committed: state.committed() };
+        self.subscriptions.notify(object, FeedNotification::Hint(EphemeralEvent { after, event }), commit);
     }
 }

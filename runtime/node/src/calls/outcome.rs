@@ -1,73 +1,65 @@
-//! How a call can end at the owner, and what of that a caller hears.
+//! The outcomes of a call on the owner, and their conversion to results for the caller.
 
 use bytes::Bytes;
-use shardloom_cluster::shards::state::limits::REPLY_KEPT_BYTES_MAX;
-use shardloom_host::{AHEAD_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
-use shardloom_objects::replies::Known;
-use shardloom_protocol::call::{CallReply, Executed, Given, GuestFailure, GuestReply};
+use shardloom_cluster::shards::state::limits::REPLY_STORED_BYTES_MAX;
+use shardloom_host::{BODY_BUFFER_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
+use shardloom_objects::replies::IdempotencyStatus;
+use shardloom_protocol::call::{CallReply, Executed, GuestFailure, GuestReply, ReplySource};
 use shardloom_protocol::trailers;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 
 use crate::problem::{Code, Problem};
 use crate::telemetry::workload_metrics::STATUS_5XX;
 
-/// A guest has answered.
+/// A guest's response, and where it was produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
-    /// Where and as what it ran.
-    pub place: Place,
-    /// What it said.
-    pub said: Result<GuestReply, GuestFailure>,
+pub struct CallResponse {
+    pub location: CallLocation,
+    pub result: Result<GuestReply, GuestFailure>,
 }
 
 /// Where a call ran.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
-    /// The node that ran it.
+pub struct CallLocation {
     pub node: NodeId,
-    /// The shard.
     pub shard: ShardId,
-    /// The epoch that the node served the shard under.
+    /// The epoch in which the node served the shard.
     pub epoch: Epoch,
-    /// The workload's version that ran.
+    /// The workload version that ran.
     pub version: u64,
-    /// Whether it ran for this request.
-    pub given: Given,
+    /// Whether the guest ran for this request, or a stored reply was replayed.
+    pub given: ReplySource,
 }
 
-/// What became of a call at a shard task.
+/// The outcome of a call in a shard task.
 #[derive(Debug)]
-pub enum Outcome {
-    /// The guest answered.
+pub enum CallOutcome {
+    /// The guest replied.
     Ran {
-        /// The epoch it ran under.
         epoch: Epoch,
-        /// The version that ran.
         version: u64,
-        /// Whether it said so now.
-        given: Given,
-        /// What it said.
+        /// Whether the guest ran for this request, or a stored reply was replayed.
+        given: ReplySource,
         answer: Result<GuestReply, GuestFailure>,
     },
-    /// It was not run, since the node does not serve the shard any more: route it again.
+    /// The call did not run, because the node no longer serves the shard. It must be routed again.
     NotRun,
-    /// It ran, and the node lost the shard before what it wrote was safe: the log of the shard's next owner
-    /// knows (rule 26).
+    /// The call ran, but the node lost the shard before its writes committed. The next owner's log has the
+    /// outcome (rule 26).
     Lost,
-    /// It ended without an answer.
+    /// The call ended without a reply from the guest.
     Failed(Problem),
 }
 
-/// The outcome of a message or a timer whose component has answered with a status from 400 to 499.
+/// The outcome name for a message or timer whose component returned a status from 400 to 499.
 pub const STATUS_4XX: &str = "status-4xx";
 
-/// What a response that is not well is called, by its status. One of gRPC says in its trailers that it has
-/// failed.
-pub fn of_status(status: u16) -> &'static str {
+/// Returns the outcome name for a failed HTTP response. A gRPC response reports its failure in the trailers.
+pub fn status_outcome(status: u16) -> &'static str {
     if (400..500).contains(&status) { STATUS_4XX } else { STATUS_5XX }
 }
 
-/// What the guest's refusal is called outside.
+/// Returns the error code for a guest's failure.
 pub fn failure_code(failure: &GuestFailure) -> Code {
     match failure {
         GuestFailure::Invalid(_) => Code::Invalid,
@@ -77,7 +69,7 @@ pub fn failure_code(failure: &GuestFailure) -> Code {
     }
 }
 
-/// The guest's refusal as an error for the caller.
+/// Converts a guest's failure to an error for the caller.
 pub fn failure_problem(failure: GuestFailure) -> Problem {
     let code = failure_code(&failure);
     let (GuestFailure::Invalid(detail)
@@ -87,19 +79,19 @@ pub fn failure_problem(failure: GuestFailure) -> Problem {
     Problem::new(code, detail)
 }
 
-/// What a caller hears whose own deadline has ended the call: the guest had more time.
-pub fn by_callers_deadline(ended: Problem) -> Problem {
-    Problem::new(Code::DeadlineExceeded, ended.detail).executed(Executed::RolledBack)
+/// Converts a timeout that was caused by the caller's deadline, not by the guest's own time limit.
+pub fn to_deadline_exceeded(problem: Problem) -> Problem {
+    Problem::new(Code::DeadlineExceeded, problem.detail).executed(Executed::RolledBack)
 }
 
-/// What a component of wasi:http is told that ran too long: it may have waited for somebody to read what it
-/// has written.
-pub fn of_web(
+/// Adds advice to an HTTP component's timeout error. The component may have been waiting for its response
+/// body to be read.
+pub fn explain_http_timeout(
     answer: Result<Result<GuestReply, GuestFailure>, Problem>,
 ) -> Result<Result<GuestReply, GuestFailure>, Problem> {
     answer.map_err(|mut problem| {
         if matches!(problem.code, Code::GuestTimeout | Code::DeadlineExceeded) {
-            let mib = AHEAD_BYTES_MAX >> 20;
+            let mib = BODY_BUFFER_BYTES_MAX >> 20;
             problem.detail.push_str(&format!(
                 ". The response was incomplete. For an unbounded response, deploy with --stream. For a \
                  response over {mib} MiB, the handler must return it before writing the rest of the body"
@@ -109,8 +101,8 @@ pub fn of_web(
     })
 }
 
-/// Sorts what the host says of a call into the guest's own answer and the host's verdict on the guest.
-pub fn sort(result: Result<Reply, CallError>) -> Result<Result<GuestReply, GuestFailure>, Problem> {
+/// Separates the guest's own reply or failure from errors that the host raised.
+pub fn classify(result: Result<Reply, CallError>) -> Result<Result<GuestReply, GuestFailure>, Problem> {
     match result {
         Ok(reply) => {
             let Reply { status, mut headers, body, trailers } = reply;
@@ -124,14 +116,14 @@ pub fn sort(result: Result<Reply, CallError>) -> Result<Result<GuestReply, Guest
             Failure::Failed(text) => GuestFailure::Failed(text),
         })),
         Err(error) => Err(match &error {
-            CallError::Limit(LimitHit::MemoryOfAll(_)) => {
+            CallError::Limit(LimitHit::TotalMemory(_)) => {
                 Problem::new(Code::Overloaded, error.to_string()).executed(Executed::RolledBack)
             }
             CallError::Limit(_) => Problem::new(Code::GuestLimit, error.to_string()),
             CallError::Timeout(_) => Problem::new(Code::GuestTimeout, error.to_string()),
             CallError::NoResponse(_) => Problem::new(Code::NoResponse, error.to_string()),
             CallError::Dead => Problem::new(Code::Internal, error.to_string()).executed(Executed::No),
-            // The instance is dead, and with it all that the call has done.
+            // The instance is dead, and all of the call's effects are discarded with it.
             CallError::Host(_) => {
                 Problem::new(Code::Internal, error.to_string()).executed(Executed::RolledBack)
             }
@@ -140,10 +132,10 @@ pub fn sort(result: Result<Reply, CallError>) -> Result<Result<GuestReply, Guest
     }
 }
 
-/// What a caller hears when no instance could be made for its call.
+/// Converts a failure to create an instance to an error for the caller.
 pub fn instantiate_problem(error: &InstantiateError) -> Problem {
     let code = match error {
-        InstantiateError::Limit(LimitHit::MemoryOfAll(_)) => Code::Overloaded,
+        InstantiateError::Limit(LimitHit::TotalMemory(_)) => Code::Overloaded,
         InstantiateError::Limit(_) => Code::GuestLimit,
         InstantiateError::Trap(_) => Code::GuestTrap,
         InstantiateError::Timeout(_) => Code::GuestTimeout,
@@ -153,48 +145,49 @@ pub fn instantiate_problem(error: &InstantiateError) -> Problem {
     Problem::new(code, error.to_string()).executed(Executed::No)
 }
 
-/// The reply as the log keeps it, for a caller whose first answer is lost; nothing of a long one.
-pub fn to_keep(reply: &GuestReply) -> Bytes {
-    if reply.body.len() > REPLY_KEPT_BYTES_MAX {
+/// Encodes a reply for the log, so that it can be replayed if the first response is lost. Returns no bytes if
+/// the reply is too large.
+pub fn encode_for_log(reply: &GuestReply) -> Bytes {
+    if reply.body.len() > REPLY_STORED_BYTES_MAX {
         return Bytes::new();
     }
     postcard::to_allocvec(reply).map(Bytes::from).unwrap_or_default()
 }
 
-/// What a call is told that was made before under the same idempotency key; none if it was not.
-pub fn known(known: Known, epoch: Epoch) -> Option<Outcome> {
+/// Returns the outcome for a call whose idempotency key was already used, or `None` if the key is new.
+pub fn replay(known: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
     match known {
-        Known::Nothing => None,
-        Known::Replied(version, Some(reply)) => {
-            Some(Outcome::Ran { epoch, version, given: Given::Before, answer: Ok(reply) })
+        IdempotencyStatus::Unknown => None,
+        IdempotencyStatus::Replied(version, Some(reply)) => {
+            Some(CallOutcome::Ran { epoch, version, given: ReplySource::Before, answer: Ok(reply) })
         }
-        Known::Replied(_, None) => {
+        IdempotencyStatus::Replied(_, None) => {
             let lost = "this call was already executed, but its reply is no longer stored: it was too large, \
                  newer replies replaced it, or the object was erased";
-            Some(Outcome::Failed(Problem::new(Code::OwnerLost, lost).at(epoch)))
+            Some(CallOutcome::Failed(Problem::new(Code::OwnerLost, lost).with_epoch(epoch)))
         }
-        Known::ForAnother => {
+        IdempotencyStatus::DifferentCaller => {
             let theirs = "this idempotency key was used with a different `authorization` or `cookie`, and the \
                  reply belongs to that caller. If that was you with older credentials, the call was executed: \
                  read its result instead of resending it. Keys of 32 or more characters, such as UUIDs, stay \
                  valid when credentials are renewed";
             // The node cannot tell another caller from the same caller with new credentials.
             let problem = Problem::new(Code::KeyReused, theirs).executed(Executed::Unknown);
-            Some(Outcome::Failed(problem.at(epoch)))
+            Some(CallOutcome::Failed(problem.with_epoch(epoch)))
         }
-        Known::Other => {
+        IdempotencyStatus::DifferentRequest => {
             let other =
                 "this idempotency key was used for a different request: use a new key for each request";
-            Some(Outcome::Failed(Problem::new(Code::KeyReused, other).at(epoch)))
+            Some(CallOutcome::Failed(Problem::new(Code::KeyReused, other).with_epoch(epoch)))
         }
     }
 }
 
-/// The answer to a peer.
-pub fn to_wire(result: Result<Answer, Problem>) -> CallReply {
+/// Converts a result to the reply for a peer.
+pub fn to_wire(result: Result<CallResponse, Problem>) -> CallReply {
     match result {
-        Ok(Answer { place, said }) => {
-            let Place { epoch, version, given, .. } = place;
+        Ok(CallResponse { location, result: said }) => {
+            let CallLocation { epoch, version, given, .. } = location;
             CallReply::Ran { epoch, version, given, answer: said }
         }
         Err(Problem {

@@ -1,22 +1,22 @@
-//! The ids of the calls that this process takes. They say which of its calls are over, so that shards need
-//! not remember those.
+//! Request IDs for the calls that this process receives. An ID also tells which of the process's calls have
+//! finished, so that shards can forget them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use shardloom_sharding::requests::{OpenRequests, RequestId};
 
-/// Gives each call its id.
+/// Allocates request IDs.
 #[derive(Debug)]
 pub struct RequestIds {
-    /// When the process began, in microseconds since 1970; only so that its ids are later than those of the
-    /// process before.
-    began_at: u64,
-    began: Instant,
+    /// The process's start time in microseconds since the Unix epoch. It only serves to make the IDs later
+    /// than those of the previous process.
+    started_unix_us: u64,
+    started_at: Instant,
     open: Mutex<OpenRequests>,
 }
 
-/// A call that was taken and is not over, until it is dropped: whoever drops it will not send the call again.
+/// Keeps a request ID open until drop. After dropping it, the caller must not send the call again.
 #[derive(Debug)]
 pub struct OpenRequest {
     ids: Arc<RequestIds>,
@@ -24,30 +24,30 @@ pub struct OpenRequest {
 }
 
 impl RequestIds {
-    /// For a process with this random name.
+    /// `process` is a random ID for this process.
     pub fn new(process: u64) -> Arc<RequestIds> {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Arc::new(RequestIds {
-            began_at: since_1970.as_micros() as u64,
-            began: Instant::now(),
+            started_unix_us: since_epoch.as_micros() as u64,
+            started_at: Instant::now(),
             open: Mutex::new(OpenRequests::new(process)),
         })
     }
 
-    fn open(&self) -> MutexGuard<'_, OpenRequests> {
+    fn lock_open(&self) -> MutexGuard<'_, OpenRequests> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins a call.
+    /// Allocates the ID for a new call.
     pub fn begin(self: &Arc<Self>) -> OpenRequest {
-        let now = self.began_at + self.began.elapsed().as_micros() as u64;
-        let id = self.open().begin(now);
+        let now = self.started_unix_us + self.started_at.elapsed().as_micros() as u64;
+        let id = self.lock_open().begin(now);
         OpenRequest { ids: Arc::clone(self), id }
     }
 }
 
 impl OpenRequest {
-    /// The call's id, the same on every attempt.
+    /// Returns the call's ID, which is the same for every attempt.
     pub fn id(&self) -> u128 {
         self.id.0
     }
@@ -55,6 +55,6 @@ impl OpenRequest {
 
 impl Drop for OpenRequest {
     fn drop(&mut self) {
-        self.ids.open().end(self.id);
+        self.ids.lock_open().end(self.id);
     }
 }

@@ -55,7 +55,7 @@ impl StartGuard {
         self.fences_expire.store(fences.expires().0, Ordering::SeqCst);
     }
 
-    /// Whether an attempt of request `id` may start now, in `epoch`.
+    /// Returns whether an attempt of request `id` may start now, in `epoch`.
     pub fn allows(&self, id: u128, limit: &StartLimit, epoch: Epoch) -> bool {
         // Fences are checked first: if an overflow has dropped one, the new incarnation is visible below.
         let is_fenced = clock::now().0 < self.fences_expire.load(Ordering::SeqCst)

@@ -1,4 +1,4 @@
-//! A shard's state at one position of its log, for backups and restores to read while calls go on.
+//! A snapshot of a shard's state at one log position, which backups and restores read while calls continue.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,35 +11,33 @@ use shardloom_objects::rows;
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::Tail;
 
-/// The rows of all workloads, in the order of their namespaces.
+/// A snapshot of all workloads' rows, ordered by namespace.
 pub struct FrozenShard {
     pub(super) state: FrozenState,
-    /// None where each name is its own namespace.
+    /// `None` if every workload name is its own namespace.
     pub(super) erasures: Option<Arc<Erasures>>,
 }
 
 impl FrozenShard {
-    /// The last entry that it holds; it counts for others only once that is committed.
+    /// Returns the last log entry in the snapshot. Others may rely on the snapshot only once that entry is
+    /// committed.
     pub fn tail(&self) -> Tail {
         self.state.tail()
     }
 
-    /// Bytes of the shard's log that wait in memory for as long as this is kept.
+    /// Returns the bytes of the shard's log that are held in memory while this snapshot exists.
     pub fn waiting_bytes(&self) -> u64 {
         self.state.waiting_bytes()
     }
 
-    /// Rows from this key on, in order, ending with the one that brings them to so many bytes.
-    ///
-    /// # Errors
-    /// The state cannot be read.
+    /// Returns rows in order from `start`, up to and including the row that brings their size to `bytes`.
     pub async fn read(&self, start: Bytes, bytes: usize) -> Result<Vec<StateRow>, StateError> {
         let Some(erasures) = &self.erasures else { return self.read_by_namespaces(start, bytes).await };
         let mut start = in_namespace(erasures, start);
         loop {
             let found = self.read_by_namespaces(start, bytes).await?;
             let Some(last) = found.last() else { return Ok(found) };
-            start = rows::after(&last.key);
+            start = rows::next_key(&last.key);
             let named: Vec<StateRow> = found.into_iter().filter_map(|row| by_name(erasures, row)).collect();
             if !named.is_empty() {
                 return Ok(named);
@@ -48,32 +46,33 @@ impl FrozenShard {
     }
 
     async fn read_by_namespaces(&self, start: Bytes, bytes: usize) -> Result<Vec<StateRow>, StateError> {
-        let rows = self.state.read(start, ScanLimit { rows: usize::MAX, bytes }).await.map_err(unreadable)?;
+        let rows =
+            self.state.read(start, ScanLimit { rows: usize::MAX, bytes }).await.map_err(to_state_error)?;
         Ok(rows.into_iter().map(|(key, value)| StateRow { key, value }).collect())
     }
 }
 
-/// A row under the name of its workload; none, if its state was deleted.
+/// Rekeys a row by its workload's name. Returns `None` if its state was deleted.
 fn by_name(erasures: &Erasures, row: StateRow) -> Option<StateRow> {
     let Ok((namespace, key)) = row.split_key() else { return Some(row) };
     let owner = erasures.owner(namespace)?;
     if owner == namespace {
         return Some(row);
     }
-    Some(StateRow::of(owner, &key, row.value.clone()))
+    Some(StateRow::new(owner, &key, row.value.clone()))
 }
 
-/// The key under which the row lies that has this one by name.
+/// Converts a key that uses the workload's name to the key under which the row is stored.
 fn in_namespace(erasures: &Erasures, key: Bytes) -> Bytes {
     let row = StateRow { key, value: Bytes::new() };
-    let placed = row.split_key().ok().and_then(|(name, key)| match erasures.namespace(name) {
+    let stored_key = row.split_key().ok().and_then(|(name, key)| match erasures.namespace(name) {
         Cow::Borrowed(_) => None,
-        Cow::Owned(namespace) => Some(StateRow::of(&namespace, &key, Bytes::new()).key),
+        Cow::Owned(namespace) => Some(StateRow::new(&namespace, &key, Bytes::new()).key),
     });
-    placed.unwrap_or(row.key)
+    stored_key.unwrap_or(row.key)
 }
 
-/// What the replicated state says, as the host and its guests hear it.
-pub(super) fn unreadable(error: impl std::fmt::Display) -> StateError {
+/// Converts an error of the replicated state to the error type of the host and its guests.
+pub(super) fn to_state_error(error: impl std::fmt::Display) -> StateError {
     StateError::new(error.to_string())
 }

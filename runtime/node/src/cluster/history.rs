@@ -1,37 +1,38 @@
-//! What the control log remembers beyond the view: the audit, events, former names and former members.
+//! Control log data that is not part of the view: the audit log, events, former workload names and former
+//! members.
 
 use std::collections::BTreeMap;
 
-use shardloom_control::{AuditEntry, ControlState, EpochChange, EventsAfter, Reason};
-use shardloom_protocol::kept::KeptName;
+use shardloom_control::{AuditEntry, ChangeReason, ControlState, EpochChange, EventPage};
+use shardloom_protocol::saved::SavedName;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::control::Assignment;
 
 use super::ClusterClient;
 
-/// Why a shard is where it is.
+/// The reasons for a shard's placement.
 #[derive(Debug, Clone, Default)]
-pub struct ShardWhy {
-    /// What is proposed for it and not committed.
+pub struct PlacementExplanation {
+    /// The assignment that is proposed but not yet committed.
     pub pending: Option<Assignment>,
-    /// Why that is proposed.
-    pub pending_reasons: Vec<Reason>,
-    /// Its last changes, the oldest first.
+    /// The reasons for the pending assignment.
+    pub pending_reasons: Vec<ChangeReason>,
+    /// The shard's recent changes, oldest first.
     pub history: Vec<EpochChange>,
 }
 
-/// When the control log says that something was written, as far as it says.
+/// The known bounds on when a control log entry was written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Dated {
-    /// Not before this, in milliseconds since 1970.
-    pub after: Option<u64>,
-    /// Not after this; the same where it is known.
-    pub at: Option<u64>,
+pub struct EntryTimeRange {
+    /// The earliest possible time, in milliseconds since the Unix epoch.
+    pub earliest: Option<u64>,
+    /// The latest possible time. It equals `earliest` if the exact time is known.
+    pub latest: Option<u64>,
 }
 
 impl ClusterClient {
-    /// At most so many of the newest entries of the audit after an index, the oldest first, and how many
-    /// older ones have been dropped.
+    /// Returns the newest `tail` audit entries after index `since`, oldest first, and the number of older
+    /// entries that have been dropped.
     pub fn audit(&self, since: u64, tail: usize) -> (Vec<AuditEntry>, u64) {
         let applied = self.handle.applied().read();
         let Some(state) = &applied.control else { return (Vec::new(), 0) };
@@ -40,44 +41,45 @@ impl ClusterClient {
         (entries.skip(skipped).cloned().collect(), state.audit.dropped())
     }
 
-    /// At most so many events after an index, the oldest first.
-    pub fn events(&self, since: u64, most: usize) -> EventsAfter {
+    /// Returns up to `limit` events after index `since`, oldest first.
+    pub fn events(&self, since: u64, limit: usize) -> EventPage {
         let applied = self.handle.applied().read();
-        applied.control.as_ref().map(|state| state.events.after(since, most)).unwrap_or_default()
+        applied.control.as_ref().map(|state| state.events.after(since, limit)).unwrap_or_default()
     }
 
-    /// When an entry of the control log was written, as far as the log says.
-    pub fn dated(&self, index: u64) -> Dated {
+    /// Returns the known bounds on when a control log entry was written.
+    pub fn entry_time_range(&self, index: u64) -> EntryTimeRange {
         let applied = self.handle.applied().read();
-        let Some(state) = &applied.control else { return Dated::default() };
-        let (after, at) = state.audit.times_around(index);
-        Dated { after, at }
+        let Some(state) = &applied.control else { return EntryTimeRange::default() };
+        let (earliest, latest) = state.audit.times_around(index);
+        EntryTimeRange { earliest, latest }
     }
 
-    /// Why a shard is where it is.
-    pub fn why(&self, shard: ShardId) -> ShardWhy {
+    /// Returns the reasons for a shard's placement.
+    pub fn explain_placement(&self, shard: ShardId) -> PlacementExplanation {
         let applied = self.handle.applied().read();
-        let Some(state) = &applied.control else { return ShardWhy::default() };
-        ShardWhy {
+        let Some(state) = &applied.control else { return PlacementExplanation::default() };
+        PlacementExplanation {
             pending: state.shards.pending(shard).cloned(),
             pending_reasons: state.history.pending(shard).to_vec(),
-            history: state.history.of(shard).cloned().collect(),
+            history: state.history.changes(shard).cloned().collect(),
         }
     }
 
-    /// What the control log knows of the names of workloads, deployed or not.
-    pub fn kept_names(&self) -> BTreeMap<String, KeptName> {
+    /// Returns the control log's record of each workload name, whether deployed or not.
+    pub fn saved_names(&self) -> BTreeMap<String, SavedName> {
         let applied = self.handle.applied().read();
-        applied.control.as_ref().map(ControlState::kept_names).unwrap_or_default()
+        applied.control.as_ref().map(ControlState::saved_names).unwrap_or_default()
     }
 
-    /// Names whose state was deleted, as of the same entry as [`ClusterClient::kept_names`] or a later one.
+    /// Returns the names whose state was deleted, as of the same entry as [`ClusterClient::saved_names`] or a
+    /// later one.
     pub fn deletions(&self) -> BTreeMap<String, u64> {
         let applied = self.handle.applied().read();
         applied.control.as_ref().map(|state| state.level_3.erasures.all().clone()).unwrap_or_default()
     }
 
-    /// Whether the node was removed from the cluster.
+    /// Returns whether the node was removed from the cluster.
     pub fn is_removed(&self, node: NodeId) -> bool {
         let applied = self.handle.applied().read();
         applied.control.as_ref().is_some_and(|state| state.removed.contains(&node))

@@ -3,21 +3,21 @@
 use bytes::Bytes;
 use shardloom_cluster::nodes::peers::PeerError;
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::{Class, Delivery, TransportError, Tunnel};
+use shardloom_transport::{Delivery, TrafficClass, TransportError, Tunnel};
 use tokio::time::Instant;
 
 use super::ClusterClient;
 
-/// Why a request to a peer has no reply.
+/// The reason that a request to a peer got no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NoReply {
-    /// It never left this node: it was not executed.
+pub enum PeerRequestError {
+    /// The request never left this node, so it was not executed.
     #[error("the request was not sent: {0}")]
     NotSent(String),
-    /// Too much is under way to that peer: it was not executed.
+    /// Too many requests to the peer are in flight, so this one was not executed.
     #[error("too many requests to the peer are in flight")]
     Overloaded,
-    /// It was sent, and the reply did not come: it may have been executed.
+    /// The request was sent but no reply arrived, so it may have been executed.
     #[error("no reply was received: {0}")]
     Unknown(String),
 }
@@ -25,38 +25,35 @@ pub enum NoReply {
 impl ClusterClient {
     /// Sends one request to a peer and waits for its reply.
     ///
-    /// # Errors
-    /// Says whether the request can have reached the peer.
-    ///
     /// # Cancel safety
-    /// Dropping the future gives up the reply; the request may have been sent.
+    /// Dropping the future abandons the reply. The request may have been sent.
     pub async fn request(
         &self,
         node: NodeId,
-        class: Class,
+        class: TrafficClass,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<Bytes, NoReply> {
-        // On the heap, or the future of every call would have room for it, forwarded or not.
+    ) -> Result<Bytes, PeerRequestError> {
+        // Boxed to keep the future of every call small, whether it is forwarded or not.
         match Box::pin(self.handle.peers().request(node, class, body, deadline.into_std())).await {
-            // A node that has just started answers nothing yet, and has run nothing.
-            Ok(reply) if reply.is_empty() => Err(NoReply::NotSent("the peer is starting".into())),
+            // A node that has just started sends an empty reply, and has executed nothing.
+            Ok(reply) if reply.is_empty() => Err(PeerRequestError::NotSent("the peer is starting".into())),
             Ok(reply) => Ok(reply),
-            Err(PeerError::Transport(TransportError::Overloaded { .. })) => Err(NoReply::Overloaded),
-            Err(error) if error.delivery() == Delivery::NotSent => Err(NoReply::NotSent(error.to_string())),
-            Err(error) => Err(NoReply::Unknown(error.to_string())),
+            Err(PeerError::Transport(TransportError::Overloaded { .. })) => Err(PeerRequestError::Overloaded),
+            Err(error) if error.delivery() == Delivery::NotSent => {
+                Err(PeerRequestError::NotSent(error.to_string()))
+            }
+            Err(error) => Err(PeerRequestError::Unknown(error.to_string())),
         }
     }
 
-    /// Opens a stream of bytes to a peer and back, for a call whose bodies are not held whole.
-    ///
-    /// # Errors
-    /// The peer has got nothing.
-    pub async fn tunnel(&self, node: NodeId, deadline: Instant) -> Result<Tunnel, NoReply> {
-        let opened = Box::pin(self.handle.peers().tunnel(node, deadline.into_std())).await;
-        opened.map_err(|error| match error {
-            PeerError::Transport(TransportError::Overloaded { .. }) => NoReply::Overloaded,
-            error => NoReply::NotSent(error.to_string()),
+    /// Opens a bidirectional byte stream to a peer, for a call with streamed bodies. On error, the peer has
+    /// received nothing.
+    pub async fn tunnel(&self, node: NodeId, deadline: Instant) -> Result<Tunnel, PeerRequestError> {
+        let result = Box::pin(self.handle.peers().tunnel(node, deadline.into_std())).await;
+        result.map_err(|error| match error {
+            PeerError::Transport(TransportError::Overloaded { .. }) => PeerRequestError::Overloaded,
+            error => PeerRequestError::NotSent(error.to_string()),
         })
     }
 }

@@ -1,71 +1,64 @@
-//! The state of one shard that this node serves, by the names of workloads. Rows lie under namespaces, and a
-//! name gets another one when its state is deleted: see [`Erasures`].
+//! The state of a shard that this node serves, addressed by workload name. Rows are stored under namespaces,
+//! and a name gets a new namespace when its state is deleted. See [`Erasures`].
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shardloom_cluster::shards::state::{self as replicated, Earlier, ScanLimit, ServedState};
-use shardloom_control::{Erasures, name_in};
+use shardloom_cluster::shards::state::{self as replicated, PriorOutcome, ScanLimit, ServedState};
+use shardloom_control::{Erasures, namespace_workload};
 use shardloom_host::{StateError, Write};
 use shardloom_protocol::batch::{Change, WriteBatch};
-use shardloom_protocol::peer::TransferRefusal;
+use shardloom_protocol::peer::TransferError;
 use shardloom_sharding::ids::Position;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::frozen::{FrozenShard, unreadable};
+use super::frozen::{FrozenShard, to_state_error};
 
-/// How long what was read or written for no call may wait for its commit: longer than a hand-over.
+/// How long a read or write outside a call may wait for its commit. It is longer than a handover.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Writes as the log takes them.
-pub(crate) fn to_log(writes: Vec<Write>) -> Vec<Change> {
+/// Converts writes to the log's representation.
+pub(crate) fn to_changes(writes: Vec<Write>) -> Vec<Change> {
     writes.into_iter().map(|Write { key, value }| Change { key, value }).collect()
 }
 
-/// A batch that no call has written.
+/// Creates a batch that belongs to no call.
 pub(crate) fn batch(workload: &str, changes: Vec<Change>) -> WriteBatch {
     WriteBatch { request: 0, workload: workload.to_owned(), changes, reply: None, idempotency: None }
 }
 
-/// Whether something may be written, by where the newest write stands ([`ShardState::last`]). It must not
-/// wait.
-pub type MayWrite<'a> = dyn Fn(Position) -> bool + Send + Sync + 'a;
+/// A write precondition, given the position of the newest write ([`ShardState::last`]). It must not block.
+pub type WriteCondition<'a> = dyn Fn(Position) -> bool + Send + Sync + 'a;
 
-/// The state of one shard, under the one epoch that it was opened for. Calls of one workload must not
-/// overlap.
+/// A shard's state in the epoch for which it was opened. Calls of one workload must not overlap.
 pub struct ShardState {
     served: Arc<ServedState>,
-    /// None where each name is its own namespace.
+    /// `None` if every workload name is its own namespace.
     erasures: Option<Arc<Erasures>>,
 }
 
 impl ShardState {
-    /// Without the rows of deleted states.
+    /// Opens the state by workload name, which hides the rows of deleted states.
     pub(super) fn by_names(served: Arc<ServedState>, erasures: &Arc<Erasures>) -> ShardState {
         ShardState { served, erasures: (!erasures.is_empty()).then(|| Arc::clone(erasures)) }
     }
 
-    /// With all rows: it takes a namespace wherever it asks for a workload.
+    /// Opens the state with all rows. Every `workload` parameter then takes a namespace.
     pub(super) fn by_namespaces(served: Arc<ServedState>) -> ShardState {
         ShardState { served, erasures: None }
     }
 
-    /// The value of a key of a workload, uncommitted writes of this epoch included.
-    ///
-    /// # Errors
-    /// The state cannot be read, or is not served any more.
+    /// Returns the value of a workload's key, including uncommitted writes of this epoch. Fails if the state
+    /// cannot be read or is no longer served.
     pub fn get(&self, workload: &str, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        self.served.get(&self.namespace(workload), key).map_err(unreadable)
+        self.served.get(&self.namespace(workload), key).map_err(to_state_error)
     }
 
-    /// Rows in order from `start` and before `end`: at most `rows`, ending with the one that brings keys and
-    /// values to `bytes`.
-    ///
-    /// # Errors
-    /// As [`ShardState::get`].
+    /// Returns up to `rows` rows in order from `start` to `end` (exclusive), stopping after the row that
+    /// brings the keys and values to `bytes`.
     pub fn scan(
         &self,
         workload: &str,
@@ -74,99 +67,92 @@ impl ShardState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.served.scan(&self.namespace(workload), start, end, ScanLimit { rows, bytes }).map_err(unreadable)
+        self.served
+            .scan(&self.namespace(workload), start, end, ScanLimit { rows, bytes })
+            .map_err(to_state_error)
     }
 
-    /// Bytes of keys and values that the workload keeps on the shard.
+    /// Returns the size of the workload's keys and values on the shard.
     pub fn bytes(&self, workload: &str) -> u64 {
         self.served.bytes(&self.namespace(workload))
     }
 
-    /// As [`ShardState::bytes`], of all workloads together.
-    pub fn bytes_of_all(&self) -> u64 {
-        self.served.bytes_of_all()
+    /// Like [`ShardState::bytes`], for all workloads together.
+    pub fn total_bytes(&self) -> u64 {
+        self.served.total_bytes()
     }
 
-    /// The names under which something is recorded to be kept on the shard.
+    /// Returns the names that are recorded as having data on the shard.
     pub fn namespaces(&self) -> Vec<String> {
         let all = self.served.workloads();
         let Some(erasures) = &self.erasures else { return all };
         all.iter().filter_map(|namespace| erasures.owner(namespace)).map(str::to_owned).collect()
     }
 
-    /// Puts writes into the shard's log and says where they stand. Later reads see them at once; they are
-    /// safe when [`ShardState::committed`] reaches the position.
-    ///
-    /// # Errors
-    /// Nothing was written.
-    pub async fn write(&self, batch: &WriteBatch) -> Result<Position, NotWritten> {
+    /// Appends a batch to the shard's log and returns its position. Later reads see it immediately, and it is
+    /// durable once [`ShardState::committed`] reaches that position. On error, nothing was written.
+    pub async fn write(&self, batch: &WriteBatch) -> Result<Position, ShardWriteError> {
         self.write_when(batch, &|_| true).await
     }
 
-    /// As [`ShardState::write`], but only if it may be at the moment when later reads begin to see it.
-    ///
-    /// # Errors
-    /// Nothing was written; [`NotWritten::Overtaken`] if it may not be.
-    pub async fn write_when(&self, batch: &WriteBatch, may: &MayWrite<'_>) -> Result<Position, NotWritten> {
+    /// Like [`ShardState::write`], but checks `condition` at the moment the batch becomes visible to reads.
+    /// Fails with [`ShardWriteError::Conflict`] if the condition is false.
+    pub async fn write_when(
+        &self,
+        batch: &WriteBatch,
+        condition: &WriteCondition<'_>,
+    ) -> Result<Position, ShardWriteError> {
         let batch = self.in_namespace(batch)?;
-        Ok(self.served.write_when(&batch, may).await?)
+        Ok(self.served.write_if(&batch, condition).await?)
     }
 
-    /// Counts what the workload keeps, and has [`ShardState::bytes`] right from then on.
-    ///
-    /// # Errors
-    /// Nothing has changed; [`NotWritten::Overtaken`] if the workload wrote meanwhile.
-    pub async fn recount(&self, workload: &str) -> Result<(), NotWritten> {
+    /// Recounts the workload's size, so that [`ShardState::bytes`] is accurate from then on. On error nothing
+    /// changes. Fails with [`ShardWriteError::Conflict`] if the workload wrote in the meantime.
+    pub async fn recount(&self, workload: &str) -> Result<(), ShardWriteError> {
         Ok(self.served.recount(&self.namespace(workload)).await?)
     }
 
-    /// The state of all workloads at this moment. It stays so while calls go on, for as long as it is kept.
-    ///
-    /// # Errors
-    /// As [`ShardState::get`].
+    /// Takes a snapshot of all workloads' state. It stays unchanged while calls continue, until it is
+    /// dropped.
     pub async fn freeze(&self) -> Result<Arc<FrozenShard>, StateError> {
-        let state = self.served.freeze().await.map_err(unreadable)?;
+        let state = self.served.freeze().await.map_err(to_state_error)?;
         Ok(Arc::new(FrozenShard { state, erasures: self.erasures.clone() }))
     }
 
-    /// Where the newest write of this epoch stands: what a read has seen is committed once this is.
+    /// Returns the position of this epoch's newest write. Everything that a read has seen is committed once
+    /// that position is.
     pub fn last(&self) -> Position {
         self.served.last()
     }
 
-    /// Up to where the log is committed; closed when the shard is not served any more under the epoch.
+    /// Returns a watch on the commit position. It closes when the shard is no longer served in this epoch.
     pub fn committed(&self) -> watch::Receiver<Position> {
         self.served.committed()
     }
 
-    /// Waits until a write quorum holds the log up to there.
-    ///
-    /// # Errors
-    /// It does not within `COMMIT_WAIT_MAX`, or the shard is not served any more.
-    pub async fn await_commit(&self, upto: Position) -> Result<(), TransferRefusal> {
+    /// Waits until a write quorum has the log up to `upto`. Fails after `COMMIT_WAIT_MAX`, or if the shard is
+    /// no longer served.
+    pub async fn await_commit(&self, upto: Position) -> Result<(), TransferError> {
         match timeout(COMMIT_WAIT_MAX, self.committed().wait_for(|reached| *reached >= upto)).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(TransferRefusal::NotServed),
+            _ => Err(TransferError::NotServed),
         }
     }
 
-    /// What earlier attempts to carry out a call have led to, as far as they wrote something.
-    ///
-    /// # Errors
-    /// As [`ShardState::get`].
-    pub fn earlier(&self, request: u128) -> Result<Earlier, StateError> {
-        self.served.earlier(request).map_err(unreadable)
+    /// Returns the result of a call's earlier attempts, if they wrote anything.
+    pub fn earlier_attempt(&self, request: u128) -> Result<PriorOutcome, StateError> {
+        self.served.prior_outcome(request).map_err(to_state_error)
     }
 
     fn namespace<'a>(&self, workload: &'a str) -> Cow<'a, str> {
         self.erasures.as_ref().map_or(Cow::Borrowed(workload), |erasures| erasures.namespace(workload))
     }
 
-    /// The same batch for the namespace of its workload.
-    fn in_namespace<'a>(&self, batch: &'a WriteBatch) -> Result<Cow<'a, WriteBatch>, NotWritten> {
+    /// Returns the batch with its workload name replaced by the namespace.
+    fn in_namespace<'a>(&self, batch: &'a WriteBatch) -> Result<Cow<'a, WriteBatch>, ShardWriteError> {
         let name = &batch.workload;
-        if self.erasures.is_some() && name_in(name) != name {
-            return Err(NotWritten::State(format!("{name:?} is not a valid workload name")));
+        if self.erasures.is_some() && namespace_workload(name) != name {
+            return Err(ShardWriteError::State(format!("{name:?} is not a valid workload name")));
         }
         Ok(match self.namespace(name) {
             Cow::Borrowed(_) => Cow::Borrowed(batch),
@@ -175,31 +161,29 @@ impl ShardState {
     }
 }
 
-/// Why a call's writes did not reach the log.
+/// The reason that a call's writes did not reach the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotWritten {
-    /// The shard is not served any more under the epoch.
+pub enum ShardWriteError {
     #[error("the shard is no longer served in this epoch")]
     NotServed,
-    /// Something else was written meanwhile, which they were not to follow.
+    /// A conflicting write came first.
     #[error("conflict with a concurrent write")]
-    Overtaken,
-    /// The state that they are for was deleted.
+    Conflict,
     #[error("the workload's state was deleted concurrently")]
     Deleted,
-    /// They are over a limit.
+    /// The writes exceed a limit.
     #[error("{0}")]
     TooLarge(String),
-    /// The disk of this node is full.
+    /// This node's disk is full.
     #[error("the disk of the shard's owner is full: free disk space on that node")]
     DiskFull {
-        /// For how long.
+        /// How long the disk has been full.
         full_for: Duration,
     },
-    /// They would fit later; why not now.
+    /// The writes may succeed later. Holds the reason that they cannot now.
     #[error("{0}")]
     Busy(String),
-    /// A message among them has nowhere to go.
+    /// One of the messages has no destination.
     #[error("{0}")]
     NoReceiver(String),
     /// The state cannot be read.
@@ -207,21 +191,21 @@ pub enum NotWritten {
     State(String),
 }
 
-impl From<StateError> for NotWritten {
-    fn from(error: StateError) -> NotWritten {
-        NotWritten::State(error.to_string())
+impl From<StateError> for ShardWriteError {
+    fn from(error: StateError) -> ShardWriteError {
+        ShardWriteError::State(error.to_string())
     }
 }
 
-impl From<replicated::NotWritten> for NotWritten {
-    fn from(error: replicated::NotWritten) -> NotWritten {
+impl From<replicated::BatchWriteError> for ShardWriteError {
+    fn from(error: replicated::BatchWriteError) -> ShardWriteError {
         match error {
-            replicated::NotWritten::NotServed => NotWritten::NotServed,
-            replicated::NotWritten::Overtaken => NotWritten::Overtaken,
-            replicated::NotWritten::TooLarge { .. } => NotWritten::TooLarge(error.to_string()),
-            replicated::NotWritten::DiskFull { full_for } => NotWritten::DiskFull { full_for },
-            replicated::NotWritten::Backlog => NotWritten::Busy(error.to_string()),
-            replicated::NotWritten::State(error) => NotWritten::State(error.to_string()),
+            replicated::BatchWriteError::NotServed => ShardWriteError::NotServed,
+            replicated::BatchWriteError::Conflict => ShardWriteError::Conflict,
+            replicated::BatchWriteError::TooLarge { .. } => ShardWriteError::TooLarge(error.to_string()),
+            replicated::BatchWriteError::DiskFull { full_for } => ShardWriteError::DiskFull { full_for },
+            replicated::BatchWriteError::Backlog => ShardWriteError::Busy(error.to_string()),
+            replicated::BatchWriteError::State(error) => ShardWriteError::State(error.to_string()),
         }
     }
 }

@@ -1,94 +1,95 @@
-//! What time it is for timers, as this node has heard it: by the clocks of the members that vote (rule 32).
-//! From one answer to the next it counts on by its own monotonic clock.
+//! Cluster time, which timers use. It is derived from the voters' clocks (rule 32), and advances with this
+//! node's monotonic clock between updates.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use shardloom_control::Level;
+use shardloom_control::FormatLevel;
 use tokio::sync::Notify;
 
-/// What the level of formats must be: below it there are no timers.
-pub const TIMERS_SINCE: Level = Level(6);
-/// The same for timers with a first date and a zone.
-pub const CALENDAR_SINCE: Level = Level(9);
+/// The format level that introduced timers.
+pub const TIMERS_SINCE: FormatLevel = FormatLevel(6);
+/// The format level that introduced timers with a first due time and a time zone.
+pub const CALENDAR_SINCE: FormatLevel = FormatLevel(9);
 
-/// The cluster's time.
+/// This node's estimate of the cluster time.
 #[derive(Debug)]
 pub struct ClusterTime {
-    began: Instant,
-    /// What it was when this node began, in milliseconds since 1970; 0 as long as nobody has told.
-    then: AtomicU64,
-    told: Notify,
-    /// How often it was set back.
-    set_back: AtomicU64,
-    /// The latest that a guest has read, in nanoseconds since 1970.
-    shown: AtomicU64,
+    started_at: Instant,
+    /// The cluster time at `started_at`, in milliseconds since the Unix epoch, or 0 while it is unknown.
+    origin_unix_ms: AtomicU64,
+    updated: Notify,
+    /// The number of times that the time was set back.
+    set_back_count: AtomicU64,
+    /// The latest time that a guest has read, in nanoseconds since the Unix epoch.
+    last_read_ns: AtomicU64,
 }
 
-/// Clocks that are set by NTP go back by less, in milliseconds.
+/// The smallest backward step that counts as setting the clock back, in milliseconds. NTP corrections are
+/// smaller.
 const SET_BACK_MS: u64 = 500;
 
 impl Default for ClusterTime {
     fn default() -> ClusterTime {
         ClusterTime {
-            began: Instant::now(),
-            then: AtomicU64::new(0),
-            told: Notify::new(),
-            set_back: AtomicU64::new(0),
-            shown: AtomicU64::new(0),
+            started_at: Instant::now(),
+            origin_unix_ms: AtomicU64::new(0),
+            updated: Notify::new(),
+            set_back_count: AtomicU64::new(0),
+            last_read_ns: AtomicU64::new(0),
         }
     }
 }
 
 impl ClusterTime {
-    /// Milliseconds since 1970; none as long as not enough members have told.
+    /// Returns milliseconds since the Unix epoch, or `None` until enough members have reported their clocks.
     pub fn now(&self) -> Option<u64> {
-        self.since_1970().map(|now| now.as_millis() as u64)
+        self.since_epoch().map(|now| now.as_millis() as u64)
     }
 
-    /// What guests read. Answers of members take time, so each corrects it by a little: then it stands still,
-    /// and does not go back.
+    /// Returns the time that guests read. Members' replies take time, so each update corrects the time
+    /// slightly. After a small backward correction, this clock pauses instead of going back.
     pub fn for_guests(&self) -> Option<Duration> {
-        let now = self.since_1970()?;
+        let now = self.since_epoch()?;
         let nanos = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
-        let latest = Duration::from_nanos(self.shown.fetch_max(nanos, Ordering::Relaxed));
+        let latest = Duration::from_nanos(self.last_read_ns.fetch_max(nanos, Ordering::Relaxed));
         if latest > now + Duration::from_millis(SET_BACK_MS) {
-            self.shown.store(nanos, Ordering::Relaxed);
+            self.last_read_ns.store(nanos, Ordering::Relaxed);
             return Some(now);
         }
         Some(now.max(latest))
     }
 
-    /// Notes what it is at this moment.
+    /// Sets the current cluster time.
     pub fn set(&self, now: u64) {
         if self.now().is_some_and(|before| before > now.saturating_add(SET_BACK_MS)) {
-            self.set_back.fetch_add(1, Ordering::Relaxed);
+            self.set_back_count.fetch_add(1, Ordering::Relaxed);
         }
-        self.then.store(now.saturating_sub(self.elapsed()).max(1), Ordering::Relaxed);
-        self.told.notify_waiters();
+        self.origin_unix_ms.store(now.saturating_sub(self.elapsed()).max(1), Ordering::Relaxed);
+        self.updated.notify_waiters();
     }
 
-    /// How often it was set back: dates from before may be too far off.
+    /// Returns how often the time was set back. Due times from before that may be too far in the future.
     pub fn times_set_back(&self) -> u64 {
-        self.set_back.load(Ordering::Relaxed)
+        self.set_back_count.load(Ordering::Relaxed)
     }
 
-    /// Waits until it is known.
-    pub async fn known(&self) {
-        let mut told = std::pin::pin!(self.told.notified());
-        told.as_mut().enable();
+    /// Waits until the time is known.
+    pub async fn wait_until_known(&self) {
+        let mut updated = std::pin::pin!(self.updated.notified());
+        updated.as_mut().enable();
         if self.now().is_none() {
-            told.await;
+            updated.await;
         }
     }
 
-    fn since_1970(&self) -> Option<Duration> {
-        let then = self.then.load(Ordering::Relaxed);
-        (then > 0).then(|| Duration::from_millis(then) + self.began.elapsed())
+    fn since_epoch(&self) -> Option<Duration> {
+        let origin_ms = self.origin_unix_ms.load(Ordering::Relaxed);
+        (origin_ms > 0).then(|| Duration::from_millis(origin_ms) + self.started_at.elapsed())
     }
 
     fn elapsed(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+        self.started_at.elapsed().as_millis() as u64
     }
 }
 
@@ -96,30 +97,30 @@ impl ClusterTime {
 mod tests {
     use super::*;
 
-    /// More than lies between two lines of a test, in milliseconds.
-    const MEANWHILE: u64 = 60_000;
+    /// An upper bound on the time between two lines of a test, in milliseconds.
+    const SLACK_MS: u64 = 60_000;
 
     #[tokio::test]
-    async fn it_goes_on_from_what_was_told_last() {
+    async fn advances_from_last_update() {
         let time = ClusterTime::default();
         assert_eq!(time.now(), None);
-        for told in [1_000_000, 900_000] {
-            time.set(told);
-            time.known().await;
+        for reported in [1_000_000, 900_000] {
+            time.set(reported);
+            time.wait_until_known().await;
             let now = time.now().unwrap();
-            assert!((told..told + MEANWHILE).contains(&now), "{now}");
+            assert!((reported..reported + SLACK_MS).contains(&now), "{now}");
         }
         assert_eq!(time.times_set_back(), 1);
     }
 
     #[test]
-    fn guests_see_it_go_back_only_when_clocks_are_set_back() {
+    fn guest_time_ignores_small_corrections() {
         let time = ClusterTime::default();
         time.set(1_000_000);
         let first = time.for_guests().unwrap();
         time.set(first.as_millis() as u64 - SET_BACK_MS / 2);
         assert!(time.for_guests().unwrap() >= first);
-        time.set(1_000_000 - 2 * MEANWHILE);
+        time.set(1_000_000 - 2 * SLACK_MS);
         assert!(time.for_guests().unwrap() < first);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use shardloom_control::MemberStanding;
+use shardloom_control::MembershipState;
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::tolerance::{Availability, NodeCondition, Tolerance, Topology};
 
@@ -25,7 +25,7 @@ pub fn assess(cluster: &ClusterClient, view: &View, has_leader: bool) -> Assessm
     let Some(state) = &applied.control else {
         unreachable!("a node starts its server after it has applied the founding of its cluster")
     };
-    let members = || state.members.values().filter(|member| member.standing != MemberStanding::Pending);
+    let members = || state.members.values().filter(|member| member.standing != MembershipState::Pending);
     // A node whose disk hangs in a write of the control log keeps renewing until a grant or a shard needs it.
     let is_down = |node: &NodeId| !view.is_live(*node) || state.level_5.unreachable.contains(node);
     let down: BTreeSet<NodeId> = members().map(|member| member.node).filter(is_down).collect();

@@ -1,14 +1,14 @@
-//! A workload's part of a shard's state, as a guest sees it: large values are whole, and the host's own rows
-//! count towards no quota.
+//! A workload's part of a shard's state, as a guest sees it. Large values are reassembled, and the host's own
+//! rows do not count towards the quota.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use shardloom_host::{StateError, StateView, Write};
-use shardloom_objects::feed::is_of_feed;
+use shardloom_objects::feed::is_feed_row;
 use shardloom_objects::key_layout::TIMERS;
-use shardloom_objects::parts::{is_value, names_of, whole};
+use shardloom_objects::parts::{is_value, manifest_range, read_split_value};
 use shardloom_objects::timers::DUE;
 use shardloom_objects::{replies, rows};
 use shardloom_protocol::batch::Change;
@@ -19,7 +19,8 @@ use super::state::ShardState;
 pub struct WorkloadState {
     rows: Arc<ShardState>,
     namespace: Arc<str>,
-    /// Bytes of kept replies and feeds, once they are counted: they are the host's, and no part of the quota.
+    /// The size of stored replies and feeds, once counted. They belong to the host and do not count towards
+    /// the quota.
     unmetered_bytes: OnceLock<AtomicI64>,
     /// The sum of all [`StagedBytes`].
     staged_bytes: AtomicU64,
@@ -33,7 +34,7 @@ pub struct StagedBytes<'a> {
 }
 
 impl StagedBytes<'_> {
-    /// Whether no bytes are staged.
+    /// Returns whether no bytes are staged.
     pub fn is_empty(&self) -> bool {
         self.own == 0
     }
@@ -58,11 +59,10 @@ impl Drop for StagedBytes<'_> {
     }
 }
 
-/// Rows, and their bytes, that are counted before others get the thread.
-const COUNTED_AT_ONCE: (usize, usize) = (500, 1 << 20);
+/// The rows and bytes to count before yielding to other tasks.
+const COUNT_PAGE: (usize, usize) = (500, 1 << 20);
 
 impl WorkloadState {
-    /// The part under `namespace`.
     pub fn new(rows: Arc<ShardState>, namespace: Arc<str>) -> WorkloadState {
         WorkloadState { rows, namespace, unmetered_bytes: OnceLock::new(), staged_bytes: AtomicU64::new(0) }
     }
@@ -72,58 +72,51 @@ impl WorkloadState {
         StagedBytes { total: &self.staged_bytes, own: 0 }
     }
 
-    /// Whether [`StateView::bytes`] leaves kept replies and feeds out.
+    /// Returns whether [`StateView::bytes`] excludes stored replies and feeds.
     pub fn has_counted_unmetered(&self) -> bool {
         self.unmetered_bytes.get().is_some()
     }
 
-    /// Has it do so. Nobody may change them meanwhile.
-    ///
-    /// # Errors
-    /// The state cannot be read.
+    /// Counts stored replies and feeds, so that [`StateView::bytes`] excludes them. They must not change in
+    /// the meantime.
     pub async fn count_unmetered(&self) -> Result<(), StateError> {
         if self.has_counted_unmetered() {
             return Ok(());
         }
         let mut bytes = self.count(&[replies::KINDS.start], &[replies::KINDS.end], |_| true).await?;
-        let of_feeds = self.count(&rows::HEADS, &rows::WATCHED, |_| true).await?;
-        if of_feeds > 0 {
-            bytes += of_feeds + self.count(&[TIMERS], &[DUE + 1], is_of_feed).await?;
+        let feed_bytes = self.count(&rows::HEADS, &rows::WATCHED, |_| true).await?;
+        if feed_bytes > 0 {
+            bytes += feed_bytes + self.count(&[TIMERS], &[DUE + 1], is_feed_row).await?;
         }
         let _ = self.unmetered_bytes.set(AtomicI64::new(bytes));
         Ok(())
     }
 
-    /// Bytes of those rows in a range that count.
-    async fn count(&self, start: &[u8], end: &[u8], counts: fn(&[u8]) -> bool) -> Result<i64, StateError> {
+    /// Returns the size of the rows in a range whose keys satisfy `include`.
+    async fn count(&self, start: &[u8], end: &[u8], include: fn(&[u8]) -> bool) -> Result<i64, StateError> {
         let (mut bytes, mut start) = (0, Bytes::copy_from_slice(start));
-        while let page @ [.., (last, _)] =
-            &self.scan_keys(&start, Some(end), COUNTED_AT_ONCE.0, COUNTED_AT_ONCE.1)?[..]
+        while let page @ [.., (last, _)] = &self.scan_keys(&start, Some(end), COUNT_PAGE.0, COUNT_PAGE.1)?[..]
         {
-            let counted = page.iter().filter(|(key, _)| counts(key));
+            let counted = page.iter().filter(|(key, _)| include(key));
             bytes += counted.map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
-            start = rows::after(last);
+            start = rows::next_key(last);
             tokio::task::yield_now().await;
         }
         Ok(bytes)
     }
 
-    /// By how many bytes the rows of feeds among these changes raise that count.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub fn growth_of_feeds(&self, changes: &[Change]) -> Result<i64, StateError> {
-        let of_feeds =
-            changes.iter().filter(|change| self.has_counted_unmetered() && is_of_feed(&change.key));
-        let writes = of_feeds.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
-        self.growth_of_unmetered(&writes.collect::<Vec<_>>())
+    /// Returns how many bytes the feed rows among `changes` add to the unmetered size.
+    pub fn feed_growth(&self, changes: &[Change]) -> Result<i64, StateError> {
+        let feed_changes =
+            changes.iter().filter(|change| self.has_counted_unmetered() && is_feed_row(&change.key));
+        let writes =
+            feed_changes.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
+        self.unmetered_growth(&writes.collect::<Vec<_>>())
     }
 
-    /// By how many bytes these changes of kept replies, each of another row, raise that count.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub fn growth_of_unmetered(&self, writes: &[Write]) -> Result<i64, StateError> {
+    /// Returns how many bytes these writes to stored replies add to the unmetered size. Each write must be to
+    /// a different row.
+    pub fn unmetered_growth(&self, writes: &[Write]) -> Result<i64, StateError> {
         let mut growth = 0;
         for Write { key, value } in writes.iter().filter(|_| self.has_counted_unmetered()) {
             let bytes = |value: Option<&Bytes>| value.map_or(0, |value| (key.len() + value.len()) as i64);
@@ -132,8 +125,8 @@ impl WorkloadState {
         Ok(growth)
     }
 
-    /// Notes that they are written.
-    pub fn note_unmetered(&self, growth: i64) {
+    /// Adds `growth` to the unmetered size after the rows are written.
+    pub fn add_unmetered(&self, growth: i64) {
         if let Some(bytes) = self.unmetered_bytes.get().filter(|_| growth != 0) {
             bytes.fetch_add(growth, Ordering::Relaxed);
         }
@@ -144,8 +137,8 @@ impl StateView for WorkloadState {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         let read = |key: &[u8]| self.rows.get(&self.namespace, key);
         let value = read(key)?;
-        let may_be_divided = value.as_ref().is_some_and(Bytes::is_empty) && is_value(key);
-        if may_be_divided { whole(&read, key) } else { Ok(value) }
+        let may_be_chunked = value.as_ref().is_some_and(Bytes::is_empty) && is_value(key);
+        if may_be_chunked { read_split_value(&read, key) } else { Ok(value) }
     }
 
     fn scan(
@@ -156,10 +149,10 @@ impl StateView for WorkloadState {
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let mut found = self.scan_keys(start, end, rows, bytes)?;
-        let may_be_divided = |(key, value): &&(Bytes, Bytes)| value.is_empty() && is_value(key);
-        let (first, last) = (found.iter().find(may_be_divided), found.iter().rfind(may_be_divided));
+        let may_be_chunked = |(key, value): &&(Bytes, Bytes)| value.is_empty() && is_value(key);
+        let (first, last) = (found.iter().find(may_be_chunked), found.iter().rfind(may_be_chunked));
         let Some(((first, _), (last, _))) = first.zip(last) else { return Ok(found) };
-        let (start, end) = names_of(first, last);
+        let (start, end) = manifest_range(first, last);
         if self.rows.scan(&self.namespace, &start, Some(&end), 1, 0)?.is_empty() {
             return Ok(found);
         }

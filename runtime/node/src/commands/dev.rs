@@ -1,4 +1,4 @@
-//! `shardloom dev`: a whole cluster in this process, on loopback, to try things on.
+//! `shardloom dev`: runs a whole cluster in this process, on loopback, for development.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use clap::Args;
 use shardloom_api::access::{JOIN_TOKEN, NewJoinToken};
 use shardloom_api::health::READYZ;
 use shardloom_api::status::{STATUS, Status};
-use shardloom_api::text::{bare_token, saved};
-use shardloom_cli::client::{Client, QUICK};
+use shardloom_api::text::{decode, trim_token};
+use shardloom_cli::client::{Client, SHORT_TIMEOUT};
 use shardloom_cli::credentials::Credentials;
-use shardloom_cli::watch::Watch;
+use shardloom_cli::watch::ProjectWatcher;
 use shardloom_cli::{Global, descriptors, output, progress};
 use shardloom_cluster::ClusterError;
 use shardloom_threads::CallRuntime;
@@ -20,17 +20,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::dev_home::Home;
+use super::dev_home::DevHome;
 use crate::config::{Bootstrap, Join, Listen, LogFormat, NodeConfig, machine};
 use crate::log;
 use crate::node::boot;
 
-/// The most nodes: each needs ports, sockets and logs of its own.
+/// The maximum number of nodes. Each needs its own ports, sockets and logs.
 const NODES_MAX: u16 = 64;
-/// How long the cluster may take to serve.
+/// How long the cluster may take to become ready.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// How often a wait looks again.
-const POLL: Duration = Duration::from_millis(100);
+/// The polling interval while waiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Run a local development cluster.
 ///
@@ -63,7 +63,7 @@ pub(super) struct Dev {
     /// Accept plain HTTP on all interfaces. IP must be `0.0.0.0`, or `::` to include IPv6.
     ///
     /// Use this to run in a container or to connect from another device.
-    #[arg(long, value_name = "IP", value_parser = every_address)]
+    #[arg(long, value_name = "IP", value_parser = parse_wildcard_address)]
     listen: Option<IpAddr>,
     /// Build and deploy this project, and redeploy it when its source changes. DIR defaults to the current
     /// directory.
@@ -75,14 +75,14 @@ impl Dev {
     pub(super) fn run(self, _global: &Global) -> anyhow::Result<()> {
         let _log = log::start(LogFormat::Text, "warn,openraft=off");
         descriptors::raise_limit();
-        machine::use_small_pages();
+        machine::disable_huge_pages();
         match &self.data {
             Some(data) => self.run_in(data).map(drop),
             None => {
                 let directory = tempfile::Builder::new().prefix("shardloom-dev-").tempdir()?;
                 let cluster_id = self.run_in(directory.path())?;
-                // The token of a cluster that is gone would only confuse.
-                Credentials::of_user()?.forget(&cluster_id)?;
+                // Remove the deleted cluster's token, which would only cause confusion.
+                Credentials::for_current_user()?.forget(&cluster_id)?;
                 Ok(())
             }
         }
@@ -90,33 +90,37 @@ impl Dev {
 
     /// Runs the cluster until Ctrl-C, and returns its id.
     fn run_in(&self, data: &Path) -> anyhow::Result<String> {
-        // Before anything starts: a directory that cannot be watched is found out at once, and so is a port
-        // that is taken.
-        let watch = self.watch.clone().map(Watch::new).transpose()?;
-        let home = Home::open(data, self.http_port, self.nodes)?;
-        let mut cluster = Cluster::new(&home)?;
+        // Check the watched directory and the ports before starting anything, so that errors are reported
+        // immediately.
+        let watch = self.watch.clone().map(ProjectWatcher::new).transpose()?;
+        let home = DevHome::open(data, self.http_port, self.nodes)?;
+        let mut cluster = DevCluster::new(&home)?;
         let started = self.start(&home, &mut cluster);
-        let ended = started.and_then(|(status, client)| {
-            output::show(self.described(&status, &home, data, cluster.nodes.len()).trim_end());
+        let result = started.and_then(|(status, client)| {
+            output::print_stdout(self.format_summary(&status, &home, data, cluster.nodes.len()).trim_end());
             cluster.serve(watch, &client)?;
             Ok(status.cluster_id)
         });
-        cluster.end().and(ended)
+        cluster.stop().and(result)
     }
 
-    fn start(&self, home: &Home<'_>, cluster: &mut Cluster<'_>) -> anyhow::Result<(Status, Client)> {
-        let wait = progress::wait("starting nodes");
+    fn start(&self, home: &DevHome<'_>, cluster: &mut DevCluster<'_>) -> anyhow::Result<(Status, Client)> {
+        let wait = progress::spinner("starting nodes");
         let token_file = home.token_file();
-        let (gone, left): (Vec<u16>, Vec<u16>) = (1..=self.nodes).partition(|index| home.is_removed(*index));
-        for index in gone {
-            let then = home.what_then(index);
-            output::say(format!("skipping node-{index}, which was removed from the cluster; {then}"));
+        let (removed, remaining): (Vec<u16>, Vec<u16>) =
+            (1..=self.nodes).partition(|index| home.is_removed(*index));
+        for index in removed {
+            let advice = home.removal_advice(index);
+            output::print_stderr(format!(
+                "skipping node-{index}, which was removed from the cluster; {advice}"
+            ));
         }
-        let kept = token_file.exists();
-        // Nodes that were here before find their cluster by themselves, and it may need them to begin. The
-        // first one makes it.
-        let begins = |index: u16| index == 1 || (kept && home.directory(index).join("gossip.db").exists());
-        let (old, new): (Vec<u16>, Vec<u16>) = left.into_iter().partition(|index| begins(*index));
+        let is_existing = token_file.exists();
+        // Existing nodes find their cluster on their own, and it may need them in order to start. The first
+        // node bootstraps it.
+        let starts_first =
+            |index: u16| index == 1 || (is_existing && home.directory(index).join("gossip.db").exists());
+        let (old, new): (Vec<u16>, Vec<u16>) = remaining.into_iter().partition(|index| starts_first(*index));
         if old.is_empty() {
             bail!(
                 "all of these nodes were removed from the cluster: start a new cluster with another --data \
@@ -126,43 +130,48 @@ impl Dev {
         for index in old.iter().copied() {
             let bootstrap = Bootstrap { shards: self.shards, ..Bootstrap::default() };
             let config = NodeConfig { bootstrap: (index == 1).then_some(bootstrap), ..home.config(index) };
-            cluster.start(index, self.opened(config));
+            cluster.start(index, self.with_listen_address(config));
         }
 
         let token = cluster.wait("the first node's admin token", |_| {
-            let text = saved(&std::fs::read(&token_file).ok()?).ok()?;
-            Some(bare_token(&text)).filter(|token| !token.is_empty())
+            let text = decode(&std::fs::read(&token_file).ok()?).ok()?;
+            Some(trim_token(&text)).filter(|token| !token.is_empty())
         })?;
         let token = token.as_str();
         let server = |index: &u16| format!("http://{}", home.config(*index).http_address());
         let open = |servers: &[String]| Client::open(servers, Some(token.to_owned()), None);
         let client = open(&old.iter().map(server).collect::<Vec<_>>())?;
-        let is_ready = |client: &Client| client.answers(&READYZ);
+        let is_ready = |client: &Client| client.passes_check(&READYZ);
         if !new.is_empty() {
             cluster.wait("a node to become ready", |_| is_ready(&client).then_some(()))?;
         }
-        let each = old.iter().chain(&new).map(|index| open(&[server(index)]));
-        let each = each.collect::<Result<Vec<_>, _>>()?;
+        let node_clients = old.iter().chain(&new).map(|index| open(&[server(index)]));
+        let node_clients = node_clients.collect::<Result<Vec<_>, _>>()?;
         for index in new {
-            let join_token = client.ask(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), QUICK)?.value.token;
+            let join_token =
+                client.request(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), SHORT_TIMEOUT)?.value.token;
             let addresses = old.iter().map(|index| home.config(*index).peer_address()).collect();
             let join = Join { addresses, token: join_token };
-            cluster.start(index, self.opened(NodeConfig { join: Some(join), ..home.config(index) }));
+            cluster.start(
+                index,
+                self.with_listen_address(NodeConfig { join: Some(join), ..home.config(index) }),
+            );
         }
         let status = cluster.wait("all nodes and shards to become ready", |running| {
-            // Each is asked itself: a member counts as live for a moment before it takes part.
-            let ready = each.iter().filter(|node| is_ready(node)).count();
+            // Check each node directly, because a member counts as live shortly before it participates.
+            let ready = node_clients.iter().filter(|node| is_ready(node)).count();
             let status = client.read(&STATUS).ok()?.value;
             (ready >= running && status.shards.all_served()).then_some(status)
         })?;
         wait.finish_and_clear();
         let servers: Vec<String> = status.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
-        Credentials::of_user()?.remember(&status.cluster_id, &servers, token)?;
+        Credentials::for_current_user()?.save(&status.cluster_id, &servers, token)?;
         Ok((status, client))
     }
 
-    /// The same node for clients beyond this machine, if that is wanted. Commands still find it on loopback.
-    fn opened(&self, mut config: NodeConfig) -> NodeConfig {
+    /// Exposes a node to clients on other machines, if `--listen` was given. Commands still reach it on
+    /// loopback.
+    fn with_listen_address(&self, mut config: NodeConfig) -> NodeConfig {
         if let Some(ip) = self.listen {
             config.advertise.http = Some(config.http_address());
             config.listen.http.set_ip(ip);
@@ -171,7 +180,7 @@ impl Dev {
         config
     }
 
-    fn described(&self, status: &Status, home: &Home<'_>, data: &Path, nodes: usize) -> String {
+    fn format_summary(&self, status: &Status, home: &DevHome<'_>, data: &Path, nodes: usize) -> String {
         let mut text = format!(
             "cluster {} serves {} shards on {nodes} node(s):\n",
             status.cluster_id, status.shards.total
@@ -181,22 +190,22 @@ impl Dev {
         }
         let Listen { http, peer, .. } = home.config(1).listen;
         text.push_str(&format!("dashboard: http://shardloom.localhost:{}/ or http://{peer}/\n", http.port()));
-        let kept = if self.data.is_some() {
+        let label = if self.data.is_some() {
             "data directory:"
         } else {
             "press Ctrl-C to stop the cluster and delete"
         };
-        text.push_str(&format!("{kept} {}\n", data.display()));
+        text.push_str(&format!("{label} {}\n", data.display()));
         text
     }
 }
 
-fn every_address(text: &str) -> Result<IpAddr, &'static str> {
+fn parse_wildcard_address(text: &str) -> Result<IpAddr, &'static str> {
     text.parse().ok().filter(IpAddr::is_unspecified).ok_or("must be 0.0.0.0, or :: to include IPv6")
 }
 
-/// Whether the process is to outlive its terminal, as under `nohup`.
-fn ignores_hang_ups() -> bool {
+/// Returns whether the process should outlive its terminal, as under `nohup`.
+fn ignores_sighup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
@@ -204,41 +213,41 @@ fn ignores_hang_ups() -> bool {
     ignored & 1 << (SignalKind::hangup().as_raw_value() - 1) != 0
 }
 
-/// The nodes of this process.
-struct Cluster<'a> {
-    home: &'a Home<'a>,
+/// The nodes that run in this process.
+struct DevCluster<'a> {
+    home: &'a DevHome<'a>,
     runtime: CallRuntime,
-    /// Each with its number.
+    /// Each task returns its node's index.
     nodes: JoinSet<(u16, anyhow::Result<()>)>,
     shutdown: CancellationToken,
     interrupted: CancellationToken,
-    /// Interrupted once more.
-    given_up: CancellationToken,
+    /// Cancelled by a second interrupt.
+    aborted: CancellationToken,
     _listener: JoinSet<()>,
 }
 
-impl<'a> Cluster<'a> {
-    fn new(home: &'a Home<'a>) -> anyhow::Result<Self> {
+impl<'a> DevCluster<'a> {
+    fn new(home: &'a DevHome<'a>) -> anyhow::Result<Self> {
         let runtime = boot::runtime(&home.config(1).limits)?;
         let interrupted = CancellationToken::new();
-        let given_up = CancellationToken::new();
+        let aborted = CancellationToken::new();
         let mut listener = JoinSet::new();
-        let told = [interrupted.clone(), given_up.clone()];
+        let tokens = [interrupted.clone(), aborted.clone()];
         let listen = async move {
             let Ok(mut terminate) = signal(SignalKind::terminate()) else { return };
-            let mut hang_up = (!ignores_hang_ups()).then(|| signal(SignalKind::hangup()).ok()).flatten();
-            for told in told {
+            let mut hang_up = (!ignores_sighup()).then(|| signal(SignalKind::hangup()).ok()).flatten();
+            for tokens in tokens {
                 tokio::select! {
-                    heard = tokio::signal::ctrl_c() => if heard.is_err() { return },
+                    result = tokio::signal::ctrl_c() => if result.is_err() { return },
                     _ = terminate.recv() => {}
                     Some(_) = async { hang_up.as_mut()?.recv().await } => {}
                 }
-                told.cancel();
+                tokens.cancel();
             }
         };
         listener.spawn_on(listen, runtime.handle());
         let (nodes, shutdown) = (JoinSet::new(), CancellationToken::new());
-        Ok(Self { home, runtime, nodes, shutdown, interrupted, given_up, _listener: listener })
+        Ok(Self { home, runtime, nodes, shutdown, interrupted, aborted, _listener: listener })
     }
 
     fn start(&mut self, index: u16, config: NodeConfig) {
@@ -246,55 +255,53 @@ impl<'a> Cluster<'a> {
         self.nodes.spawn_on(async move { (index, node.await) }, self.runtime.handle());
     }
 
-    /// Looks until something is there, told how many nodes run; a node that ends early, or Ctrl-C, ends the
-    /// wait.
-    fn wait<T>(&mut self, what: &str, mut look: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
-        let end = Instant::now() + READY_MAX;
+    /// Polls until `poll`, which receives the number of running nodes, returns a value. Fails if a node exits
+    /// early or on Ctrl-C.
+    fn wait<T>(&mut self, what: &str, mut poll: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
+        let deadline = Instant::now() + READY_MAX;
         loop {
-            self.look_after_nodes()?;
+            self.reap_nodes()?;
             if self.interrupted.is_cancelled() {
                 bail!("interrupted before the cluster was up");
             }
-            if let Some(found) = look(self.nodes.len()) {
+            if let Some(found) = poll(self.nodes.len()) {
                 return Ok(found);
             }
-            if Instant::now() >= end {
+            if Instant::now() >= deadline {
                 bail!(
                     "timed out after {READY_MAX:?} waiting for {what}; set SHARDLOOM_LOG=info to see the \
                      node logs"
                 );
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Lets the nodes serve until interrupted, and looks at a directory meanwhile.
-    fn serve(&mut self, mut watch: Option<Watch>, client: &Client) -> anyhow::Result<()> {
+    /// Lets the nodes serve until interrupted, while watching a directory for changes.
+    fn serve(&mut self, mut watch: Option<ProjectWatcher>, client: &Client) -> anyhow::Result<()> {
         while !self.interrupted.is_cancelled() {
-            self.look_after_nodes()?;
+            self.reap_nodes()?;
             if let Some(watch) = &mut watch {
-                watch.look(client);
+                watch.poll(client);
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    /// Sees which nodes have ended.
-    fn look_after_nodes(&mut self) -> anyhow::Result<()> {
-        while let Some(ended) = self.nodes.try_join_next() {
-            self.go_on_without(ended)?;
+    /// Handles the nodes that have exited.
+    fn reap_nodes(&mut self) -> anyhow::Result<()> {
+        while let Some(exit) = self.nodes.try_join_next() {
+            self.handle_exit(exit)?;
         }
         Ok(())
     }
 
-    /// A node has ended by itself. If it was removed from the cluster, the others serve on.
-    ///
-    /// # Errors
-    /// If it has ended for another reason, or it was the last.
-    fn go_on_without(&mut self, ended: Ended) -> anyhow::Result<()> {
-        let (index, ended) = ended.context("a node failed")?;
-        let error = match ended {
+    /// Handles a node that exited on its own. If it was removed from the cluster, the others keep serving.
+    /// Fails if it exited for another reason or was the last node.
+    fn handle_exit(&mut self, exit: NodeExit) -> anyhow::Result<()> {
+        let (index, exit) = exit.context("a node failed")?;
+        let error = match exit {
             Ok(()) => bail!("a node stopped unexpectedly"),
             Err(error) if was_removed(&error) => error,
             Err(error) => return Err(error.context("a node failed")),
@@ -303,39 +310,39 @@ impl<'a> Cluster<'a> {
         if self.nodes.is_empty() {
             return Err(error.context("the last node stopped"));
         }
-        let then = self.home.what_then(index);
-        let left = self.nodes.len();
-        output::say(format!(
-            "node-{index} was removed from the cluster and has stopped; {left} node(s) still running; {then}"
+        let advice = self.home.removal_advice(index);
+        let remaining = self.nodes.len();
+        output::print_stderr(format!(
+            "node-{index} was removed from the cluster and has stopped; {remaining} node(s) still running; {advice}"
         ));
         Ok(())
     }
 
-    /// Ends all nodes and waits for them, unless interrupted once more.
-    fn end(mut self) -> anyhow::Result<()> {
+    /// Stops all nodes and waits for them, unless interrupted again.
+    fn stop(mut self) -> anyhow::Result<()> {
         self.shutdown.cancel();
-        output::say_last("shutting down".to_owned());
+        output::print_final("shutting down".to_owned());
         self.runtime.block_on(async {
             loop {
                 tokio::select! {
-                    ended = self.nodes.join_next() => match ended {
-                        Some(ended) => match ended? {
+                    exit = self.nodes.join_next() => match exit {
+                        Some(exit) => match exit? {
                             (index, Err(error)) if was_removed(&error) => self.home.mark_removed(index)?,
-                            (_, ended) => ended?,
+                            (_, exit) => exit?,
                         },
                         None => return Ok(()),
                     },
-                    () = self.given_up.cancelled() => bail!("interrupted a second time: shutdown aborted"),
+                    () = self.aborted.cancelled() => bail!("interrupted a second time: shutdown aborted"),
                 }
             }
         })
     }
 }
 
-/// What became of a node.
-type Ended = Result<(u16, anyhow::Result<()>), JoinError>;
+/// A node's index and exit result.
+type NodeExit = Result<(u16, anyhow::Result<()>), JoinError>;
 
-/// Whether a node ended since it is no member any more.
+/// Returns whether a node exited because it is no longer a member.
 fn was_removed(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClusterError::Removed { .. })))
 }

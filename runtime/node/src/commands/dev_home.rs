@@ -1,4 +1,4 @@
-//! Where the nodes of `shardloom dev` keep their data, and the ports that they listen on.
+//! The data directories and ports of the `shardloom dev` nodes.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -8,90 +8,85 @@ use anyhow::{Context, anyhow, ensure};
 
 use crate::config::{HTTP_PORT, Listen, NodeConfig};
 
-/// How long a node's end may take, in milliseconds: all nodes end together, so there is nobody to hand shards
-/// over to.
+/// A node's shutdown timeout in milliseconds. All nodes stop together, so none can take over shards.
 const SHUTDOWN_MS: u64 = 1_000;
 
-/// How far apart the ports of two nodes are.
+/// The distance between the ports of consecutive nodes.
 const PORT_STEP: u16 = 10;
 
-/// A directory for all nodes, and their ports.
+/// The parent directory of all nodes, and their ports.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Home<'a> {
+pub(super) struct DevHome<'a> {
     data: &'a Path,
     http_port: u16,
 }
 
-impl<'a> Home<'a> {
-    /// The home of so many nodes, before any of them is started. A cluster that is kept stays at its ports:
-    /// its nodes look for each other where they were.
+impl<'a> DevHome<'a> {
+    /// Prepares the directory and ports for `nodes` nodes before any of them starts. An existing cluster must
+    /// keep its ports, because its nodes look for each other at their old addresses.
     ///
-    /// # Errors
-    /// If other ports are wanted for such a cluster, or a port cannot be had.
-    pub(super) fn open(data: &'a Path, wanted: Option<u16>, nodes: u16) -> anyhow::Result<Home<'a>> {
+    /// Fails if other ports are requested for an existing cluster, or a port is unavailable.
+    pub(super) fn open(data: &'a Path, requested: Option<u16>, nodes: u16) -> anyhow::Result<DevHome<'a>> {
         let file = data.join("http-port");
-        let kept = Home { data, http_port: 0 }.token_file().exists();
-        let http_port = match (wanted, kept.then(|| kept_port(&file)).transpose()?) {
-            (wanted, None) => wanted.unwrap_or(HTTP_PORT),
-            (wanted, Some(kept)) => {
+        let existing = DevHome { data, http_port: 0 }.token_file().exists();
+        let http_port = match (requested, existing.then(|| read_saved_port(&file)).transpose()?) {
+            (requested, None) => requested.unwrap_or(HTTP_PORT),
+            (requested, Some(existing)) => {
                 ensure!(
-                    wanted.is_none_or(|wanted| wanted == kept),
-                    "the cluster in {} was created with ports starting at {kept}: omit --http-port, or \
+                    requested.is_none_or(|requested| requested == existing),
+                    "the cluster in {} was created with ports starting at {existing}: omit --http-port, or \
                      start a new cluster in another directory",
                     data.display()
                 );
-                kept
+                existing
             }
         };
-        let home = Home { data, http_port };
+        let home = DevHome { data, http_port };
         home.check_ports(nodes)?;
-        if !kept {
-            let keep = fs::create_dir_all(data).and_then(|()| fs::write(&file, http_port.to_string()));
-            keep.with_context(|| file.display().to_string())?;
+        if !existing {
+            let saved = fs::create_dir_all(data).and_then(|()| fs::write(&file, http_port.to_string()));
+            saved.with_context(|| file.display().to_string())?;
         }
         Ok(home)
     }
 
-    /// The data directory of a node; they count from 1.
+    /// Returns a node's data directory. Indexes start at 1.
     pub(super) fn directory(&self, index: u16) -> PathBuf {
         self.data.join(format!("node-{index}"))
     }
 
-    /// Where the node that makes the cluster leaves the admin token.
+    /// Returns the file in which the bootstrapping node saves the admin token.
     pub(super) fn token_file(&self) -> PathBuf {
         self.directory(1).join("admin.token")
     }
 
-    /// Whether a node was removed from the cluster: its data are of no use to it any more.
+    /// Returns whether a node was removed from the cluster, which makes its data useless.
     pub(super) fn is_removed(&self, index: u16) -> bool {
         self.removed_file(index).exists()
     }
 
-    /// Keeps in mind that a node was removed from the cluster, for as long as its data are there.
-    ///
-    /// # Errors
-    /// If that cannot be written.
+    /// Records that a node was removed from the cluster, until its data is deleted.
     pub(super) fn mark_removed(&self, index: u16) -> anyhow::Result<()> {
         let file = self.removed_file(index);
         fs::write(&file, "This node was removed from its cluster.\n")
             .with_context(|| file.display().to_string())
     }
 
-    /// What can be done about a node that was removed.
-    pub(super) fn what_then(&self, index: u16) -> String {
+    /// Returns advice on what to do about a removed node.
+    pub(super) fn removal_advice(&self, index: u16) -> String {
         match index {
-            // The others may need the admin token that is with its data.
+            // The other nodes may need the admin token in its directory.
             1 => format!("keep {}, which holds the cluster's admin token", self.directory(index).display()),
             _ => format!("delete {} to replace it with a new node", self.directory(index).display()),
         }
     }
 
-    /// In the node's own data, so that it goes with them.
+    /// Returns the marker file, which is in the node's own directory so that it is deleted with the data.
     fn removed_file(&self, index: u16) -> PathBuf {
         self.directory(index).join("removed")
     }
 
-    /// How a node is started.
+    /// Returns a node's configuration.
     pub(super) fn config(&self, index: u16) -> NodeConfig {
         let mut config = NodeConfig::new(self.directory(index));
         config.name = Some(format!("node-{index}"));
@@ -102,7 +97,7 @@ impl<'a> Home<'a> {
         config
     }
 
-    /// Each node's three ports follow each other, and those of the nodes in steps.
+    /// Returns a node's three consecutive ports. Each node's ports are `PORT_STEP` above the previous node's.
     fn listen(&self, index: u16) -> Listen {
         let first = self.http_port + (index - 1) * PORT_STEP;
         let address = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
@@ -114,7 +109,8 @@ impl<'a> Home<'a> {
         }
     }
 
-    /// Whether all ports can be had. A node would find out, too, but after the others have begun.
+    /// Checks that all ports are available. A node would detect a conflict too, but only after the others
+    /// have started.
     fn check_ports(&self, nodes: u16) -> anyhow::Result<()> {
         let last = u32::from(self.http_port) + u32::from(nodes - 1) * u32::from(PORT_STEP) + 2;
         ensure!(
@@ -125,16 +121,16 @@ impl<'a> Home<'a> {
         );
         for index in 1..=nodes {
             let Listen { http, peer, gossip, .. } = self.listen(index);
-            TcpListener::bind(http).map(drop).map_err(|error| taken(http, "TCP", &error))?;
-            UdpSocket::bind(peer).map(drop).map_err(|error| taken(peer, "UDP", &error))?;
-            UdpSocket::bind(gossip).map(drop).map_err(|error| taken(gossip, "UDP", &error))?;
+            TcpListener::bind(http).map(drop).map_err(|error| port_error(http, "TCP", &error))?;
+            UdpSocket::bind(peer).map(drop).map_err(|error| port_error(peer, "UDP", &error))?;
+            UdpSocket::bind(gossip).map(drop).map_err(|error| port_error(gossip, "UDP", &error))?;
         }
         Ok(())
     }
 }
 
-/// The port of a cluster that is kept; one that is older than this file has the default.
-fn kept_port(file: &Path) -> anyhow::Result<u16> {
+/// Returns an existing cluster's port. A cluster that predates the port file uses the default.
+fn read_saved_port(file: &Path) -> anyhow::Result<u16> {
     let text = match fs::read_to_string(file) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(HTTP_PORT),
@@ -143,51 +139,52 @@ fn kept_port(file: &Path) -> anyhow::Result<u16> {
     text.trim().parse().with_context(|| format!("{} does not contain a valid port: {text:?}", file.display()))
 }
 
-/// Why a port cannot be had, and what to do.
-fn taken(address: SocketAddr, protocol: &str, error: &io::Error) -> anyhow::Error {
-    let why = match error.kind() {
+/// Explains why a port is unavailable, and what to do.
+fn port_error(address: SocketAddr, protocol: &str, error: &io::Error) -> anyhow::Error {
+    let reason = match error.kind() {
         io::ErrorKind::AddrInUse => "is in use, possibly by another cluster",
         io::ErrorKind::PermissionDenied => "requires elevated privileges",
         _ => "is unavailable",
     };
-    anyhow!("{protocol} port {} {why} ({error}): choose another --http-port", address.port())
+    anyhow!("{protocol} port {} {reason} ({error}): choose another --http-port", address.port())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Ports from which on three are free, below those that the kernel gives to whoever asks for none.
+    /// Returns base ports that start three free ports, below the kernel's ephemeral range.
     fn free_ports() -> impl Iterator<Item = u16> {
-        let begin = 12_000 + std::process::id() % 1_800 * 10;
-        let begin = u16::try_from(begin).unwrap();
-        let is_free = |port: &u16| Home::open(tempfile::tempdir().unwrap().path(), Some(*port), 1).is_ok();
-        (begin..32_000).step_by(10).filter(is_free)
+        let start = 12_000 + std::process::id() % 1_800 * 10;
+        let start = u16::try_from(start).unwrap();
+        let is_free = |port: &u16| DevHome::open(tempfile::tempdir().unwrap().path(), Some(*port), 1).is_ok();
+        (start..32_000).step_by(10).filter(is_free)
     }
 
     #[test]
-    fn nodes_have_the_default_ports_unless_told_otherwise() {
-        let listen = |http_port, index| Home { data: Path::new("d"), http_port }.listen(index);
+    fn nodes_use_default_ports() {
+        let listen = |http_port, index| DevHome { data: Path::new("d"), http_port }.listen(index);
         assert_eq!(listen(HTTP_PORT, 1), Listen::default());
         let Listen { http, peer, gossip, .. } = listen(9080, 3);
         assert_eq!([http, peer, gossip].map(|address| address.port()), [9100, 9101, 9102]);
     }
 
     #[test]
-    fn a_port_that_is_taken_is_said_with_what_to_do_before_anything_is_kept() {
+    fn port_in_use_fails_before_writing() {
         let directory = tempfile::tempdir().unwrap();
         let held = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        // The first node's peer port; where its HTTP port is taken as well, that is said.
+        // This makes the bound port the first node's peer port. If its HTTP port is in use too, that one is
+        // reported.
         let port = held.local_addr().unwrap().port() - 1;
-        let words = Home::open(directory.path(), Some(port), 1).unwrap_err().to_string();
-        assert!(words.contains("is in use") && words.contains("--http-port"), "{words}");
+        let message = DevHome::open(directory.path(), Some(port), 1).unwrap_err().to_string();
+        assert!(message.contains("is in use") && message.contains("--http-port"), "{message}");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 
     #[test]
-    fn a_node_stays_removed_until_its_data_are_deleted() {
+    fn removal_lasts_until_data_deleted() {
         let directory = tempfile::tempdir().unwrap();
-        let home = Home { data: directory.path(), http_port: 9080 };
+        let home = DevHome { data: directory.path(), http_port: 9080 };
         fs::create_dir(home.directory(2)).unwrap();
         home.mark_removed(2).unwrap();
         assert_eq!([1, 2, 3].map(|index| home.is_removed(index)), [false, true, false]);
@@ -196,28 +193,28 @@ mod tests {
     }
 
     #[test]
-    fn ports_that_there_are_not_are_said() {
+    fn out_of_range_ports_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
-        let words = Home::open(directory.path(), Some(65_530), 3).unwrap_err().to_string();
-        assert!(words.contains("too high") && words.contains("65552"), "{words}");
+        let message = DevHome::open(directory.path(), Some(65_530), 3).unwrap_err().to_string();
+        assert!(message.contains("too high") && message.contains("65552"), "{message}");
     }
 
     #[test]
-    fn a_cluster_that_is_kept_stays_at_its_ports() {
+    fn existing_cluster_keeps_its_ports() {
         let directory = tempfile::tempdir().unwrap();
         let mut free = free_ports();
         let port = free.next().unwrap();
-        let open = |wanted| Home::open(directory.path(), wanted, 1).map(|home| home.http_port);
+        let open = |requested| DevHome::open(directory.path(), requested, 1).map(|home| home.http_port);
         assert_eq!(open(Some(port)).unwrap(), port);
-        // Nothing was started yet, so there is nothing that would look for anybody.
+        // No node has started yet, so the ports can still change.
         let other = free.next().unwrap();
         assert_eq!(open(Some(other)).unwrap(), other);
         fs::create_dir(directory.path().join("node-1")).unwrap();
         fs::write(directory.path().join("node-1/admin.token"), "token").unwrap();
         assert_eq!(open(None).unwrap(), other);
         assert_eq!(open(Some(other)).unwrap(), other);
-        let words = open(Some(other - 1)).unwrap_err().to_string();
-        assert!(words.contains(&format!("starting at {other}:")), "{words}");
+        let message = open(Some(other - 1)).unwrap_err().to_string();
+        assert!(message.contains(&format!("starting at {other}:")), "{message}");
         fs::remove_file(directory.path().join("http-port")).unwrap();
         assert!(open(Some(other)).unwrap_err().to_string().contains("7080"));
     }

@@ -1,5 +1,5 @@
-//! `shardloom health`: whether the node on this machine is ready. It is for containers, which have no other
-//! program to ask by.
+//! `shardloom health`: checks whether the local node is ready. It is meant for containers, which have no
+//! other program to probe with.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -33,13 +33,16 @@ pub(super) struct Health {
 
 impl Health {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let client = global.client_of_own(reached_at(self.listens()?))?;
+        let client = global.local_client(local_address(self.listen_address()?))?;
         let server = client.servers().join(", ");
-        ensure!(client.answers(&READYZ), "{server} is not ready or is unreachable: check the node's log");
+        ensure!(
+            client.passes_check(&READYZ),
+            "{server} is not ready or is unreachable: check the node's log"
+        );
         global.output().print(&json!({ "ready": true }), || "ready".to_owned())
     }
 
-    fn listens(&self) -> anyhow::Result<SocketAddr> {
+    fn listen_address(&self) -> anyhow::Result<SocketAddr> {
         let (None, Some(path)) = (self.http, &self.config) else {
             return Ok(self.http.unwrap_or(Listen::default().http));
         };
@@ -48,13 +51,13 @@ impl Health {
     }
 }
 
-/// Where a node that listens there is reached from its own machine. Its kernel may lack IPv6, or have it
-/// alone.
-fn reached_at(listens: SocketAddr) -> SocketAddr {
-    if !listens.ip().is_unspecified() {
-        return listens;
+/// Returns the address at which a node that listens on `listen` is reachable from its own machine. The kernel
+/// may support only IPv4 or only IPv6.
+fn local_address(listen: SocketAddr) -> SocketAddr {
+    if !listen.ip().is_unspecified() {
+        return listen;
     }
-    let at = |ip: IpAddr| SocketAddr::new(ip, listens.port());
+    let at = |ip: IpAddr| SocketAddr::new(ip, listen.port());
     let (v4, v6) = (at(Ipv4Addr::LOCALHOST.into()), at(Ipv6Addr::LOCALHOST.into()));
-    if listens.is_ipv6() && TcpStream::connect(v6).is_ok() { v6 } else { v4 }
+    if listen.is_ipv6() && TcpStream::connect(v6).is_ok() { v6 } else { v4 }
 }

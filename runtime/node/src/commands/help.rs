@@ -15,7 +15,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Access and setup", &["login", "token", "certificates", "completion"]),
 ];
 
-/// Each heading with the definitions of its commands.
+/// Returns each heading with the definitions of its commands.
 pub(super) fn groups(program: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
     GROUPS.into_iter().map(|(heading, names)| {
         (heading, names.iter().filter_map(|name| program.find_subcommand(name)).collect())
@@ -61,7 +61,7 @@ mod tests {
     const COLUMNS_MAX: usize = 80;
 
     #[test]
-    fn every_visible_command_is_in_exactly_one_group() {
+    fn each_command_has_one_group() {
         let program = definition();
         let mut commands: Vec<&str> = visible(&program).map(Command::get_name).collect();
         let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_has_one_line_for_each_command() {
+    fn help_lists_each_command_once() {
         let help = definition().render_long_help().to_string();
         let program = definition();
         let width = name_width(&program);

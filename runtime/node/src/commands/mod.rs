@@ -1,4 +1,5 @@
-//! The program `shardloom`: the commands of `shardloom-cli`, and those that run a node or work on its disk.
+//! The `shardloom` binary: the commands of `shardloom-cli`, and the commands that run a node or operate on
+//! its disk.
 
 mod dev;
 mod dev_home;
@@ -12,7 +13,7 @@ mod repair;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use shardloom_cli::{Command as Client, Global, client_error, output, screen};
+use shardloom_cli::{Command as Client, Global, client_error, output, terminal};
 use shardloom_cluster::ClusterError;
 
 use crate::operate::rescue_token;
@@ -42,13 +43,13 @@ enum Command {
 
 /// Runs the command line that this process was started with.
 pub fn run() -> ExitCode {
-    screen::look();
+    terminal::detect();
     let Cli { global, command } = match parse() {
         Ok(cli) => cli,
-        Err(error) => return refused(&error),
+        Err(error) => return report_parse_error(&error),
     };
     let is_json = global.output().is_json();
-    let done = match command {
+    let result = match command {
         Command::Dev(dev) => dev.run(&global),
         Command::Node(node) => node.run(&global),
         Command::Health(health) => health.run(&global),
@@ -56,11 +57,11 @@ pub fn run() -> ExitCode {
         Command::Client(command) => run_client(*command, &global),
         Command::Compile => return shardloom_host::compile_child_main(),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if output::reader_left(&error) => ExitCode::SUCCESS,
+        Err(error) if output::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            output::say_last(match is_json {
+            output::print_final(match is_json {
                 true => client_error::as_json(&error).to_string(),
                 false => format!("shardloom: {error:#}"),
             });
@@ -69,7 +70,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// The command line, with commands grouped by task in the top-level help.
+/// Returns the command line definition, with commands grouped by task in the top-level help.
 fn definition() -> clap::Command {
     help::with_groups(Cli::command())
 }
@@ -79,15 +80,14 @@ fn parse() -> Result<Cli, clap::Error> {
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut definition()))
 }
 
-/// Shows the help that was asked for, or says what is wrong with the command line: as JSON where that was
-/// asked for.
-fn refused(error: &clap::Error) -> ExitCode {
-    if error.use_stderr() && std::env::args_os().any(|word| word == "--json") {
-        let words = error.render().to_string();
-        let words = words.trim_start_matches("error: ").trim_end();
-        output::say_last(serde_json::json!({ "error": words, "code": "usage" }).to_string());
+/// Prints the requested help or the usage error. The error is JSON if `--json` was given.
+fn report_parse_error(error: &clap::Error) -> ExitCode {
+    if error.use_stderr() && std::env::args_os().any(|arg| arg == "--json") {
+        let message = error.render().to_string();
+        let message = message.trim_start_matches("error: ").trim_end();
+        output::print_final(serde_json::json!({ "error": message, "code": "usage" }).to_string());
     } else {
-        // Whoever asked may have left.
+        // The reader may have closed the pipe.
         let _ = error.print();
     }
     u8::try_from(error.exit_code()).map_or(ExitCode::FAILURE, ExitCode::from)
@@ -95,15 +95,15 @@ fn refused(error: &clap::Error) -> ExitCode {
 
 fn run_client(command: Client, global: &Global) -> anyhow::Result<()> {
     if let Client::Token(token) = &command
-        && let Some(wanted) = token.left_behind()
+        && let Some(request) = token.offline_token()
     {
-        let secret = rescue_token::leave(wanted.data, wanted.name, wanted.role)?;
-        return wanted.print(global, secret);
+        let secret = rescue_token::write_pending(request.data, request.name, request.role)?;
+        return request.print(global, secret);
     }
     command.run(global)
 }
 
-/// What the process says of its end: a node that failed on its disk has codes of its own.
+/// Returns the process's exit code for an error. A node's disk failures have their own codes.
 fn exit_code(error: &anyhow::Error) -> ExitCode {
     let code = error.chain().find_map(|cause| Some(cause.downcast_ref::<ClusterError>()?.exit_code()));
     code.map_or(ExitCode::FAILURE, ExitCode::from)
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_well_formed() {
+    fn command_line_is_well_formed() {
         definition().debug_assert();
     }
 
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_run_by_flags_and_managed_by_subcommands() {
+    fn node_flags_exclude_subcommands() {
         let parse = |line: &str| Cli::try_parse_from(line.split(' '));
         assert!(parse("shardloom node --data d --bootstrap").is_ok());
         assert!(parse("shardloom node drain 00000000000000a1 --server http://a:1,http://b:2").is_ok());

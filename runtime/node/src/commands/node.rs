@@ -1,4 +1,5 @@
-//! `shardloom node`: runs one node in this process, from flags, environment and file; or manages members.
+//! `shardloom node`: runs one node in this process, configured by flags, environment and file. Its
+//! subcommands manage cluster members.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
-use shardloom_api::text::{look_alike, saved};
-use shardloom_cli::members::Member;
+use shardloom_api::text::{confusable_hint, decode};
+use shardloom_cli::members::MemberCommand;
 use shardloom_cli::{Global, descriptors};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -20,10 +21,10 @@ use crate::config::{GOSSIP_PORT, NodeConfig, PEER_PORT, machine};
 use crate::log;
 use crate::node::boot;
 
-/// What is logged where SHARDLOOM_LOG says nothing. The consensus library repeats itself at each try to reach
-/// a peer that is gone, as errors: we say that ourselves, once.
+/// The log filter if `SHARDLOOM_LOG` is unset. openraft logs an error on every attempt to reach a dead peer,
+/// so those are suppressed and we report the peer once.
 const LOG_LEVEL: &str = "info,openraft=error,openraft::replication=off,openraft::engine=off";
-/// The most bytes of a configuration file.
+/// The maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Run a node, or manage cluster members.
@@ -59,16 +60,16 @@ pub(super) struct Node {
     #[arg(long, help_heading = "Configuration")]
     sample: bool,
     #[command(subcommand)]
-    member: Option<Member>,
+    member: Option<MemberCommand>,
 }
 
 impl Node {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         match self.member {
             Some(member) => member.run(global),
-            None if self.sample => global.output().bytes(node_config::sample()?.as_bytes()),
+            None if self.sample => global.output().print_bytes(node_config::sample()?.as_bytes()),
             None if self.check => node_config::check(&self.flags.into_config()?, &global.output()),
-            None => run_here(self.flags.into_config()?),
+            None => run_node(self.flags.into_config()?),
         }
     }
 }
@@ -219,15 +220,15 @@ enum LogFormatFlag {
 }
 
 impl Flags {
-    /// Lays the flags over the file and reads the result as one configuration.
+    /// Merges the flags over the file, and parses the result as one configuration.
     fn into_config(self) -> anyhow::Result<NodeConfig> {
         node_environment::check()?;
         let mut table = match &self.config {
             Some(path) => read_file(path)?,
             None => Table::new(),
         };
-        let finds = !self.find.find.is_empty() || table.contains_key("find");
-        if !self.start.bootstrap && !finds {
+        let uses_discovery = !self.find.find.is_empty() || table.contains_key("find");
+        if !self.start.bootstrap && !uses_discovery {
             let given = [
                 ("--shards", self.start.shards.is_some()),
                 ("--replicas", self.start.replicas.is_some()),
@@ -239,7 +240,7 @@ impl Flags {
                 );
             }
         }
-        self.lay_over(&mut table)?;
+        self.merge_into(&mut table)?;
         if let Some(find) = table.get("find") {
             for (name, flag) in [
                 ("places", "--find SEED (where to look for other nodes)"),
@@ -253,10 +254,10 @@ impl Flags {
                     bail!("--find, --secret-file and --expect must be used together: missing {flag}");
                 }
             }
-            // Others are to reach it, wherever they are.
+            // Listen on all interfaces by default, so that the other nodes can connect from anywhere.
             for (name, port) in [("peer", PEER_PORT), ("gossip", GOSSIP_PORT)] {
-                let is_told = table.get("listen").is_some_and(|listen| listen.get(name).is_some());
-                if !is_told {
+                let is_set = table.get("listen").is_some_and(|listen| listen.get(name).is_some());
+                if !is_set {
                     put(&mut table, &format!("listen.{name}"), format!("0.0.0.0:{port}").into())?;
                 }
             }
@@ -267,14 +268,14 @@ impl Flags {
             }
             bail!("missing --data DIR: the node needs a directory for its identity and logs");
         }
-        let whose =
+        let source =
             self.config.as_ref().map_or("invalid configuration".into(), |path| path.display().to_string());
-        let config = NodeConfig::deserialize(Value::Table(table)).context(whose)?;
+        let config = NodeConfig::deserialize(Value::Table(table)).context(source)?;
         config.validate()?;
         Ok(config)
     }
 
-    fn lay_over(&self, table: &mut Table) -> anyhow::Result<()> {
+    fn merge_into(&self, table: &mut Table) -> anyhow::Result<()> {
         let path = |path: &PathBuf| path.display().to_string();
         let mut put = |at: &str, value: Option<Value>| value.map_or(Ok(()), |value| put(table, at, value));
         put("data", self.data.as_ref().map(path).map(Value::from))?;
@@ -291,16 +292,22 @@ impl Flags {
         put(&format!("{cluster}.replicas"), start.replicas.map(|count| i64::from(count).into()))?;
         put(&format!("{cluster}.join_policy"), start.join_policy.clone().map(Value::from))?;
         let join: Vec<Value> =
-            start.join.iter().filter(|one| !one.trim().is_empty()).cloned().map(Value::from).collect();
+            start.join.iter().filter(|entry| !entry.trim().is_empty()).cloned().map(Value::from).collect();
         if !join.is_empty() {
-            // A node that comes back needs no token, so that the same command line starts it again.
+            // A restarting node needs no token, so the same command line starts it again.
             put("join.addresses", Some(join.into()))?;
             put("join.token", Some(start.token.clone().unwrap_or_default().into()))?;
         }
 
-        let places: Vec<Value> =
-            self.find.find.iter().filter(|one| !one.trim().is_empty()).cloned().map(Value::from).collect();
-        put("find.places", (!places.is_empty()).then(|| places.into()))?;
+        let seeds: Vec<Value> = self
+            .find
+            .find
+            .iter()
+            .filter(|entry| !entry.trim().is_empty())
+            .cloned()
+            .map(Value::from)
+            .collect();
+        put("find.places", (!seeds.is_empty()).then(|| seeds.into()))?;
         put("find.secret_file", self.find.secret_file.as_ref().map(path).map(Value::from))?;
         put("find.expect", self.find.expect.map(|count| i64::from(count).into()))?;
 
@@ -322,9 +329,9 @@ impl Flags {
         put("listen.http_key", addresses.http_key.as_ref().map(path).map(Value::from))?;
         put("listen.insecure_http", addresses.insecure_http.then(|| true.into()))?;
 
-        let list = |words: &[String]| {
-            let words: Vec<Value> = words.iter().cloned().map(Value::from).collect();
-            (!words.is_empty()).then(|| Value::from(words))
+        let list = |items: &[String]| {
+            let items: Vec<Value> = items.iter().cloned().map(Value::from).collect();
+            (!items.is_empty()).then(|| Value::from(items))
         };
         put("http.trusted_proxies", list(&addresses.trusted_proxy))?;
         put("http.origins", list(&addresses.origin))?;
@@ -340,7 +347,7 @@ impl Flags {
         for setting in node_environment::settings().iter().chain(&self.set) {
             let (at, value) =
                 setting.split_once('=').context("invalid --set: expected SECTION.NAME=VALUE")?;
-            // What is no TOML value (a word without quotes) is taken as text.
+            // Anything that is not a TOML value, such as an unquoted word, is treated as a string.
             let value = value.parse::<Value>().unwrap_or_else(|_| Value::from(value));
             put(at.trim(), Some(value))?;
         }
@@ -348,7 +355,7 @@ impl Flags {
     }
 }
 
-/// Puts a value at a dotted place. Tables are merged, anything else is replaced.
+/// Sets a value at a dotted path. Tables are merged, and other values are replaced.
 fn put(table: &mut Table, at: &str, value: Value) -> anyhow::Result<()> {
     match at.split_once('.') {
         Some((section, rest)) => {
@@ -367,32 +374,32 @@ fn put(table: &mut Table, at: &str, value: Value) -> anyhow::Result<()> {
 }
 
 pub(super) fn read_file(path: &Path) -> anyhow::Result<Table> {
-    let shown = || path.display().to_string();
-    let bytes = std::fs::metadata(path).with_context(shown)?.len();
+    let display_path = || path.display().to_string();
+    let bytes = std::fs::metadata(path).with_context(display_path)?.len();
     if bytes > FILE_BYTES_MAX {
         bail!("{} is too large for a configuration file ({bytes} bytes)", path.display());
     }
-    let text = saved(&std::fs::read(path).with_context(shown)?).with_context(shown)?;
-    text.parse().with_context(|| format!("{}{}", path.display(), look_alike(&text)))
+    let text = decode(&std::fs::read(path).with_context(display_path)?).with_context(display_path)?;
+    text.parse().with_context(|| format!("{}{}", path.display(), confusable_hint(&text)))
 }
 
-/// How long threads may take to let go once a node has ended: nothing that they still do counts.
-const LET_GO_MAX: Duration = Duration::from_secs(5);
+/// How long to wait for threads to exit after the node has stopped. Their remaining work no longer matters.
+const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a node in this process until it ends or is told to.
-fn run_here(config: NodeConfig) -> anyhow::Result<()> {
+/// Runs a node in this process until it exits or receives a signal.
+fn run_node(config: NodeConfig) -> anyhow::Result<()> {
     let _log = log::start(config.log_format, LOG_LEVEL);
     descriptors::raise_limit();
-    machine::use_small_pages();
+    machine::disable_huge_pages();
     let runtime = boot::runtime(&config.limits)?;
-    let ended = runtime.block_on(async {
+    let result = runtime.block_on(async {
         let shutdown = CancellationToken::new();
         let mut node = pin!(Box::pin(boot::run(config, shutdown.clone())));
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         loop {
             tokio::select! {
-                ended = &mut node => return ended,
+                result = &mut node => return result,
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
@@ -402,8 +409,8 @@ fn run_here(config: NodeConfig) -> anyhow::Result<()> {
             shutdown.cancel();
         }
     });
-    runtime.shutdown_timeout(LET_GO_MAX);
-    ended
+    runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
+    result
 }
 
 #[cfg(test)]
@@ -414,18 +421,18 @@ mod tests {
     use crate::config::{Bootstrap, JoinPolicy, LogFormat};
 
     #[derive(clap::Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         flags: Flags,
     }
 
     fn config(line: &str) -> anyhow::Result<NodeConfig> {
-        let words = std::iter::once("node").chain(line.split(' '));
-        <Line as clap::Parser>::try_parse_from(words)?.flags.into_config()
+        let args = std::iter::once("node").chain(line.split(' '));
+        <TestCli as clap::Parser>::try_parse_from(args)?.flags.into_config()
     }
 
     #[test]
-    fn flags_alone_make_a_configuration() {
+    fn flags_alone_are_sufficient() {
         let config = config(
             "--data d --http 127.0.0.1:1 --bootstrap --shards 16 --join-policy manual --capacity 7 \
              --label disk=nvme --label rack=4 --log-format json",
@@ -439,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_go_over_the_file() {
+    fn flags_override_file() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         writeln!(
             file,
@@ -454,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn several_members_can_be_joined_by_name() {
+    fn join_accepts_several_hostnames() {
         let config = config("--data d --join a.example:7081,b.example:7081 --token t").unwrap();
         let join = config.join.unwrap();
         assert_eq!(join.addresses, ["a.example:7081", "b.example:7081"]);
@@ -462,19 +469,20 @@ mod tests {
     }
 
     #[test]
-    fn who_looks_for_others_listens_where_they_reach_it() {
+    fn discovery_listens_on_all_interfaces() {
         let line = "--data d --secret-file s --expect 3 --find node-1,dns:nodes.example:9 --shards 16";
         let config = config(line).unwrap();
         let find = config.find.unwrap();
         assert_eq!((find.places.len(), find.expect, find.cluster.shards), (2, 3, 16));
         assert_eq!(config.listen.peer.to_string(), "0.0.0.0:7081");
         assert!(config.listen.http.ip().is_loopback());
-        let told = self::config("--data d --secret-file s --expect 1 --find a --peer 127.0.0.1:9").unwrap();
-        assert_eq!(told.listen.peer.to_string(), "127.0.0.1:9");
+        let explicit =
+            self::config("--data d --secret-file s --expect 1 --find a --peer 127.0.0.1:9").unwrap();
+        assert_eq!(explicit.listen.peer.to_string(), "127.0.0.1:9");
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_name_the_mistake() {
         let error = |line: &str| format!("{:#}", config(line).unwrap_err());
         assert!(error("--http 127.0.0.1:1").contains("--data"));
         assert!(error("--data d --shards 5").contains("--bootstrap"));

@@ -1,18 +1,18 @@
-//! `shardloom node --sample` and `--check`: a configuration to begin with, and whether one is good.
+//! `shardloom node --sample` and `--check`: prints a sample configuration, and validates a configuration.
 
 use anyhow::{Context, bail};
 use serde::Serialize;
 use serde_json::json;
 use shardloom_cli::output::Output;
-use shardloom_transport::https::Acceptor;
+use shardloom_transport::https::HttpsAcceptor;
 
 use crate::config::{Limits, NodeConfig, Timings};
 use crate::node::discovery::read_secret;
 
-/// All but the limits and timings.
+/// Every section except the limits and timings.
 const SAMPLE: &str = include_str!("sample.toml");
 
-/// A file with every setting of a node, each with its default.
+/// Returns a configuration file with every setting and its default.
 pub(super) fn sample() -> anyhow::Result<String> {
     Ok(format!(
         "{SAMPLE}{}\n{}",
@@ -21,17 +21,14 @@ pub(super) fn sample() -> anyhow::Result<String> {
     ))
 }
 
-/// A section of settings that stand there as comments.
+/// Formats a section with its settings commented out.
 fn defaults(section: &str, settings: &impl Serialize) -> anyhow::Result<String> {
     let lines = toml::to_string(settings)?;
     Ok(format!("[{section}]\n{}", lines.lines().map(|line| format!("#{line}\n")).collect::<String>()))
 }
 
-/// Looks at everything that a node needs at its start and that can be looked at without one, and says what it
-/// would do.
-///
-/// # Errors
-/// What is wrong; the node would end with it.
+/// Checks every startup requirement that can be checked without starting the node, and prints what the node
+/// would do. Fails with the error that the node would exit with.
 pub(super) fn check(config: &NodeConfig, output: &Output) -> anyhow::Result<()> {
     let data = &config.data;
     let is_new = match std::fs::metadata(data) {
@@ -41,7 +38,7 @@ pub(super) fn check(config: &NodeConfig, output: &Output) -> anyhow::Result<()> 
         Err(error) => return Err(error).context(data.display().to_string()),
     };
     if let Some((certificate, key)) = config.listen.https() {
-        Acceptor::from_pem_files(certificate, key)?;
+        HttpsAcceptor::from_pem_files(certificate, key)?;
     }
     if let Some(find) = &config.find {
         read_secret(&find.secret_file)?;
@@ -59,8 +56,8 @@ pub(super) fn check(config: &NodeConfig, output: &Output) -> anyhow::Result<()> 
     };
     let scheme = if config.listen.https().is_some() { "https" } else { "http" };
     let (http, peer, gossip) = (config.http_address(), config.peer_address(), config.gossip_address());
-    let told = json!({ "data": data, "start": start, "http": http, "peer": peer, "gossip": gossip });
-    output.print(&told, || {
+    let summary = json!({ "data": data, "start": start, "http": http, "peer": peer, "gossip": gossip });
+    output.print(&summary, || {
         format!(
             "the configuration is valid\ndata    {}: {start}\nhttp    {scheme}://{http}\npeer    \
              {peer}\ngossip  {gossip}",
@@ -74,9 +71,9 @@ mod tests {
     use toml::{Table, Value};
 
     use super::*;
-    use crate::config::{Bootstrap, Find, Join};
+    use crate::config::{Bootstrap, DiscoveryConfig, Join};
 
-    /// The sample with its comments taken away before settings, and only one way to begin.
+    /// Returns the sample with its settings uncommented, and with `start` as the only start section.
     fn uncommented(start: &str) -> String {
         let mut section = String::new();
         let mut text = String::new();
@@ -94,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_is_a_configuration_as_it_is_and_with_each_line_taken_in() {
+    fn sample_is_valid_when_uncommented() {
         let config: NodeConfig = toml::from_str(&sample().unwrap()).unwrap();
         assert_eq!(config, NodeConfig::new("/var/lib/shardloom"));
         for start in ["[find]", "[bootstrap]", "[join]"] {
@@ -105,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_is_in_the_sample() {
+    fn sample_lists_every_setting() {
         let mut whole = NodeConfig::new("d");
         whole.name = Some("n".into());
         let text = || Some("a:1".to_owned());
@@ -115,7 +112,8 @@ mod tests {
         whole.bootstrap = Some(Bootstrap::default());
         whole.join = Some(Join { addresses: vec!["a:1".into()], token: "t".into() });
         let cluster = Bootstrap::default();
-        whole.find = Some(Find { places: vec!["a".into()], secret_file: "s".into(), expect: 3, cluster });
+        whole.find =
+            Some(DiscoveryConfig { places: vec!["a".into()], secret_file: "s".into(), expect: 3, cluster });
         let sample = sample().unwrap();
         for (section, settings) in Table::try_from(&whole).unwrap() {
             let names = match settings {

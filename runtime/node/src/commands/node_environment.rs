@@ -1,26 +1,23 @@
-//! What a node is told by its environment, where that may not be what somebody has meant.
+//! Reads a node's environment variables, and detects values that were probably not intended.
 
 use std::path::Path;
 
 use anyhow::{bail, ensure};
 
-/// The variable with settings as `--set` has them.
+/// The variable that holds settings in the syntax of `--set`.
 const SET: &str = "SHARDLOOM_SET";
-/// Variables whose values are names, of files or otherwise: any text is one, so nothing else notices a wrong
-/// one.
+/// Variables that hold file names or other names. Any text is valid for them, so nothing else would detect a
+/// mistake.
 const NAMES: [&str; 4] = ["SHARDLOOM_DATA", "SHARDLOOM_NAME", "SHARDLOOM_ZONE", "SHARDLOOM_CONFIG"];
 
-/// Refuses values that a shell would have changed: `docker --env-file` and Kubernetes pass them on as they
-/// stand.
-///
-/// # Errors
-/// It names the variable, and what is in it.
+/// Rejects values that a shell would have expanded or unquoted. `docker --env-file` and Kubernetes pass such
+/// values through verbatim.
 pub(super) fn check() -> anyhow::Result<()> {
-    NAMES.into_iter().try_for_each(|name| as_meant(name, &std::env::var(name).unwrap_or_default()))
+    NAMES.into_iter().try_for_each(|name| check_value(name, &std::env::var(name).unwrap_or_default()))
 }
 
-fn as_meant(name: &str, value: &str) -> anyhow::Result<()> {
-    // A node may have been given such a directory before, and have its data there.
+fn check_value(name: &str, value: &str) -> anyhow::Result<()> {
+    // A node may have been started with such a directory before, and have its data there.
     let is_in_use = name == NAMES[0] && Path::new(value).join("gossip.db").exists();
     ensure!(
         is_in_use || !value.ends_with('\r'),
@@ -35,8 +32,8 @@ fn as_meant(name: &str, value: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The settings of the variable, which come before those of flags: a flag for one setting does not take the
-/// others away.
+/// Returns the settings in `SHARDLOOM_SET`. They apply before the flags, so a flag for one setting does not
+/// discard the others.
 pub(super) fn settings() -> Vec<String> {
     let all = std::env::var(SET).unwrap_or_default();
     all.split(',').map(str::trim).filter(|setting| !setting.is_empty()).map(str::to_owned).collect()
@@ -47,13 +44,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_shell_would_have_changed_is_refused() {
+    fn unexpanded_values_are_rejected() {
         for value in ["\"/srv/data\"", "'/srv/data'", "/srv/data\r", "/srv/data ", "~/data"] {
-            let refused = as_meant("SHARDLOOM_DATA", value).unwrap_err().to_string();
-            assert!(refused.starts_with("SHARDLOOM_DATA"), "{refused}");
+            let error = check_value("SHARDLOOM_DATA", value).unwrap_err().to_string();
+            assert!(error.starts_with("SHARDLOOM_DATA"), "{error}");
         }
         for value in ["", "/srv/data", "/srv/my data", "o'hara"] {
-            as_meant("SHARDLOOM_DATA", value).unwrap();
+            check_value("SHARDLOOM_DATA", value).unwrap();
         }
     }
 }

@@ -104,7 +104,7 @@ fn list<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
     arguments.map(|argument| wrap(&item(argument), "  ")).collect::<Vec<_>>().join("\n")
 }
 
-/// The list item for an argument: its syntax, help, values, default and environment variable.
+/// Returns the list item for an argument: its syntax, help, values, default and environment variable.
 fn item(argument: &Arg) -> String {
     let help = argument.get_long_help().or(argument.get_help());
     let help = help.unwrap_or_else(|| panic!("{argument} has no help")).to_string();

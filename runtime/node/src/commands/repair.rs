@@ -1,14 +1,14 @@
-//! `shardloom repair`: the way back after the loss of too many disks, which may lose data and says so.
+//! `shardloom repair`: recovers from the loss of too many disks. A repair may lose data, and warns about it.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 use shardloom_cli::Global;
-use shardloom_cli::repair::Shards;
+use shardloom_cli::repair::RepairShards;
 use shardloom_cluster::raft::StoppedNode;
 
-/// What a control group may lose that goes on from one of its nodes.
+/// The data that may be lost when the Raft group is recovered from a single node.
 const CONTROL_LOSS: &str = "changes to deploys, members, settings and shard owners that the lost voters \
     committed but this node never received, and any later writes to shards whose owner changed that way";
 /// Recover from a permanent loss of quorum.
@@ -20,12 +20,12 @@ const CONTROL_LOSS: &str = "changes to deploys, members, settings and shard owne
   shardloom repair control --data d1")]
 pub(super) struct Repair {
     #[command(subcommand)]
-    what: What,
+    what: RepairCommand,
 }
 
 #[derive(Subcommand)]
-enum What {
-    Shards(Shards),
+enum RepairCommand {
+    Shards(RepairShards),
     Control(Control),
 }
 
@@ -58,8 +58,8 @@ struct Control {
 impl Repair {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         match self.what {
-            What::Shards(shards) => shards.run(global),
-            What::Control(control) => control.run(global),
+            RepairCommand::Shards(shards) => shards.run(global),
+            RepairCommand::Control(control) => control.run(global),
         }
     }
 }
@@ -67,37 +67,37 @@ impl Repair {
 impl Control {
     fn run(self, global: &Global) -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        let (survey, goes_on) = runtime.block_on(async {
+        let (report, resume_index) = runtime.block_on(async {
             let stopped = StoppedNode::open(&self.data).await?;
-            let survey = stopped.survey();
-            let goes_on = match self.accept_data_loss {
+            let report = stopped.summary();
+            let resume_index = match self.accept_data_loss {
                 true => Some(stopped.become_sole_voter().await?),
                 false => None,
             };
-            anyhow::Ok((survey, goes_on))
+            anyhow::Ok((report, resume_index))
         })?;
         let reply = json!({
-            "node": survey.node,
-            "last_term": survey.last_term,
-            "last_index": survey.last_index,
-            "voters": survey.voters,
-            "members": survey.members,
-            "goes_on_after": goes_on,
+            "node": report.node,
+            "last_term": report.last_term,
+            "last_index": report.last_index,
+            "voters": report.voters,
+            "members": report.members,
+            "goes_on_after": resume_index,
             "may_be_lost": CONTROL_LOSS,
         });
         global.output().print(&reply, || {
-            let voters: Vec<String> = survey.voters.iter().map(ToString::to_string).collect();
+            let voters: Vec<String> = report.voters.iter().map(ToString::to_string).collect();
             let found = format!(
                 "node {}: Raft log ends at term {}, index {}; {} of {} members are voters: {}\nmay be lost: \
                  {CONTROL_LOSS}",
-                survey.node,
-                survey.last_term,
-                survey.last_index,
+                report.node,
+                report.last_term,
+                report.last_index,
                 voters.len(),
-                survey.members.len(),
+                report.members.len(),
                 voters.join(", ")
             );
-            match goes_on {
+            match resume_index {
                 None => format!(
                     "{found}\nNothing was changed. First try to start the voters, including this node: {} \
                      of {} are enough to recover without data loss. Add --accept-data-loss only if fewer \

@@ -1,4 +1,4 @@
-//! The named maxima and intervals of a node: every queue, size and wait, with its unit and its reason.
+//! Node limits and timings. Every queue length, size and timeout has a name, a unit and a rationale.
 
 use std::time::Duration;
 
@@ -7,82 +7,84 @@ use shardloom_cluster::ControlLimits;
 use shardloom_cluster::control_log::limits::STATE_BYTES_CEILING;
 use shardloom_cluster::shards::state::StateOptions;
 use shardloom_sharding::protocol::timing::Timing;
-use shardloom_store::SpaceMarks;
+use shardloom_store::SpaceWatermarks;
 
-use super::error::{ConfigError, within};
+use super::error::{ConfigError, check_range};
 use super::machine;
 
-/// The least that a disk may be told to keep free: the write-ahead log's next segment, and one step of the
-/// database of states.
+/// The smallest allowed free-space threshold: enough for the next write-ahead log segment and one growth step
+/// of the state database.
 const DISK_LOW_BYTES_MIN: u64 = 64 * MIB;
-/// Tasks on one thread follow each other; on several they wake each other, which pays only where processors
-/// are left over.
-const PROCESSORS_PER_CLUSTER_THREAD: u64 = 4;
-/// More threads of one kind than any machine has processors.
+/// Tasks on one thread run back to back. On several threads they must wake each other, which only pays off
+/// when there are spare CPUs.
+const CPUS_PER_CLUSTER_THREAD: u64 = 4;
+/// Upper limit for each thread pool, above the CPU count of any machine.
 const THREADS_MAX: u64 = 4096;
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 
-/// Sizes and counts that bound what a node holds at once.
+/// Size and count limits on a node's resource usage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// Bytes of a key. Keys travel in a request line, and with every forwarded call.
+    /// Maximum key size. Keys are sent in the request line and with every forwarded call.
     pub key_bytes_max: u64,
-    /// Bytes of a call's body. Bodies are buffered whole, on two nodes when a call is forwarded.
+    /// Maximum size of a call's body. Bodies are fully buffered, on two nodes if the call is forwarded.
     pub body_bytes_max: u64,
-    /// Bytes of all headers of a request. More is a mistake or an attack.
+    /// Maximum total size of a request's headers. Anything larger is a mistake or an attack.
     pub header_bytes_max: u64,
-    /// Bytes of an uploaded component. Python and JavaScript guests are about 20 MB.
+    /// Maximum size of an uploaded component. Python and JavaScript components are about 20 MB.
     pub component_bytes_max: u64,
-    /// Open HTTP connections. Each costs buffers and a descriptor.
+    /// Maximum number of open HTTP connections. Each costs buffers and a file descriptor.
     pub connections_max: u64,
-    /// Clients that follow feeds, or have sockets open. Each costs a descriptor and some tens of kilobytes.
+    /// Maximum number of feed subscribers and open WebSockets. Each costs a file descriptor and tens of
+    /// kilobytes.
     pub followers_max: u64,
-    /// Calls that wait for one shard, or for one object where each key is one. Beyond it a caller is better
-    /// off hearing `overloaded` at once.
+    /// Maximum number of calls queued for one shard, or for one object in object scope. Beyond that, the
+    /// caller is better served by an immediate `overloaded`.
     pub shard_queue_calls_max: u64,
-    /// Calls that the node has taken and not answered. Bounds memory: each may hold a whole body.
+    /// Maximum number of accepted but unanswered calls. Limits memory usage, since each may hold a full body.
     pub calls_in_flight_max: u64,
-    /// Bytes of the bodies of all calls in flight.
+    /// Maximum total size of the bodies of all calls in flight.
     pub calls_in_flight_bytes_max: u64,
-    /// Warm guest instances. Beyond it the least recently used one goes (and a cache in its memory with it).
-    /// Each takes some six memory mappings, of which a Linux process has 65,530: the host refuses more than a
-    /// tenth of them.
+    /// Maximum number of warm guest instances. Beyond that, the least recently used instance is evicted,
+    /// along with any cache in its memory. Each instance uses about six of a Linux process's 65,530 memory
+    /// mappings, so the host rejects a value above a tenth of that number.
     pub instances_max: u64,
-    /// Objects of one workload that are busy at once, where each key is one: more than are ever slow for a
-    /// good reason. Each takes an instance until its call is over.
+    /// Maximum number of concurrently busy objects per workload in object scope. Set above the number that
+    /// would be slow for a legitimate reason. Each occupies an instance until its call finishes.
     pub busy_objects_max: u64,
-    /// Bytes of linear memory of all guests together; half of what the machine or the process's control group
-    /// has, unless it is set. The least recently used instances go before it is reached; beyond it a guest
-    /// gets no more.
+    /// Maximum total linear memory of all guests. Defaults to half the memory of the machine or the process's
+    /// cgroup. Least recently used instances are evicted before the limit is reached. At the limit, guests
+    /// cannot grow their memory.
     pub guests_memory_bytes_max: u64,
-    /// Threads that answer clients, run brief calls and replicate their writes. Calls that compute for long
-    /// go on elsewhere.
+    /// Number of threads that serve clients, run short calls and replicate their writes. Long-running calls
+    /// move to other threads.
     pub call_threads: u64,
-    /// Threads for the control group, and for all between nodes that the threads of calls leave waiting.
+    /// Number of threads for the Raft group, and for any peer traffic that the call threads leave waiting.
     pub cluster_threads: u64,
-    /// Components compiled at once, each in a child process of its own.
+    /// Maximum number of concurrent compilations. Each runs in its own child process.
     pub compilations_max: u64,
-    /// Bytes of address space of one compiling child. A hostile component fails there, not here.
+    /// Maximum address space of a compiler process, so that a hostile component cannot exhaust the node's
+    /// memory.
     pub compile_memory_bytes_max: u64,
-    /// With fewer free bytes under the data directory the disk counts as full: what is below is for what is
-    /// under way, the logs and the databases.
+    /// Free space in the data directory below which the disk counts as full. The remainder is reserved for
+    /// work in progress, the logs and the databases.
     pub disk_low_bytes: u64,
-    /// Once full, the disk counts as full until so many bytes are free: apart from the low mark, so that
-    /// shards do not go to and fro.
+    /// Free space at which a full disk stops counting as full. The gap to the low watermark keeps shards from
+    /// moving back and forth.
     pub disk_high_bytes: u64,
-    /// Bytes written on this node that are not in its database yet. Above it, writes wait.
+    /// Maximum bytes written on this node but not yet flushed to its database. Above that, writes wait.
     pub unflushed_bytes_max: u64,
-    /// Bytes of the control state, mostly versions and secrets. The leader's value applies.
+    /// Maximum size of the control state, which is mostly versions and secrets. The leader's value applies.
     pub control_state_bytes_max: u64,
-    /// Deployed workloads. The leader's value applies.
+    /// Maximum number of deployed workloads. The leader's value applies.
     pub workloads_max: u64,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        let processors = shardloom_host::computing_max() as u64;
+        let cpus = shardloom_host::parallelism() as u64;
         Self {
             key_bytes_max: 4 * KIB,
             body_bytes_max: 8 * MIB,
@@ -96,12 +98,12 @@ impl Default for Limits {
             instances_max: 5_000,
             busy_objects_max: 256,
             guests_memory_bytes_max: machine::memory_bytes() / 2,
-            call_threads: processors,
-            cluster_threads: processors.div_ceil(PROCESSORS_PER_CLUSTER_THREAD),
+            call_threads: cpus,
+            cluster_threads: cpus.div_ceil(CPUS_PER_CLUSTER_THREAD),
             compilations_max: 1,
             compile_memory_bytes_max: 4096 * MIB,
-            disk_low_bytes: SpaceMarks::default().low_bytes,
-            disk_high_bytes: SpaceMarks::default().high_bytes,
+            disk_low_bytes: SpaceWatermarks::default().low_bytes,
+            disk_high_bytes: SpaceWatermarks::default().high_bytes,
             unflushed_bytes_max: StateOptions::default().unflushed_bytes_max,
             control_state_bytes_max: ControlLimits::default().state_bytes_max,
             workloads_max: ControlLimits::default().workloads_max,
@@ -110,7 +112,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// The limits of the control state.
+    /// Returns the limits for the control state.
     pub fn control(&self) -> ControlLimits {
         ControlLimits {
             state_bytes_max: self.control_state_bytes_max,
@@ -119,86 +121,91 @@ impl Limits {
         }
     }
 
-    /// The limits of the shards' state.
+    /// Returns the options for shard state.
     pub fn state(&self) -> StateOptions {
         StateOptions { unflushed_bytes_max: self.unflushed_bytes_max, ..StateOptions::default() }
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        within("limits.key_bytes_max", self.key_bytes_max, 1, 64 * KIB)?;
-        within("limits.body_bytes_max", self.body_bytes_max, 1, 8 * MIB)?;
-        within("limits.header_bytes_max", self.header_bytes_max, 4 * KIB, MIB)?;
-        within("limits.component_bytes_max", self.component_bytes_max, 1, 1024 * MIB)?;
-        within("limits.connections_max", self.connections_max, 1, 1_000_000)?;
-        within("limits.followers_max", self.followers_max, 0, 1_000_000)?;
-        within("limits.shard_queue_calls_max", self.shard_queue_calls_max, 1, 1_000_000)?;
-        within("limits.calls_in_flight_max", self.calls_in_flight_max, 1, 10_000_000)?;
-        within("limits.calls_in_flight_bytes_max", self.calls_in_flight_bytes_max, MIB, u64::MAX)?;
-        within("limits.instances_max", self.instances_max, 1, 10_000_000)?;
-        within("limits.busy_objects_max", self.busy_objects_max, 1, 10_000_000)?;
-        within("limits.guests_memory_bytes_max", self.guests_memory_bytes_max, MIB, u64::MAX)?;
-        within("limits.call_threads", self.call_threads, 1, THREADS_MAX)?;
-        within("limits.cluster_threads", self.cluster_threads, 1, THREADS_MAX)?;
-        within("limits.compilations_max", self.compilations_max, 1, 1024)?;
-        within("limits.compile_memory_bytes_max", self.compile_memory_bytes_max, 256 * MIB, u64::MAX)?;
-        within("limits.unflushed_bytes_max", self.unflushed_bytes_max, MIB, u64::MAX)?;
-        within("limits.control_state_bytes_max", self.control_state_bytes_max, MIB, STATE_BYTES_CEILING)?;
-        within("limits.workloads_max", self.workloads_max, 1, 1_000_000)?;
-        within("limits.disk_low_bytes", self.disk_low_bytes, DISK_LOW_BYTES_MIN, 1 << 50)?;
-        within("limits.disk_high_bytes", self.disk_high_bytes, self.disk_low_bytes, 1 << 50)
+        check_range("limits.key_bytes_max", self.key_bytes_max, 1, 64 * KIB)?;
+        check_range("limits.body_bytes_max", self.body_bytes_max, 1, 8 * MIB)?;
+        check_range("limits.header_bytes_max", self.header_bytes_max, 4 * KIB, MIB)?;
+        check_range("limits.component_bytes_max", self.component_bytes_max, 1, 1024 * MIB)?;
+        check_range("limits.connections_max", self.connections_max, 1, 1_000_000)?;
+        check_range("limits.followers_max", self.followers_max, 0, 1_000_000)?;
+        check_range("limits.shard_queue_calls_max", self.shard_queue_calls_max, 1, 1_000_000)?;
+        check_range("limits.calls_in_flight_max", self.calls_in_flight_max, 1, 10_000_000)?;
+        check_range("limits.calls_in_flight_bytes_max", self.calls_in_flight_bytes_max, MIB, u64::MAX)?;
+        check_range("limits.instances_max", self.instances_max, 1, 10_000_000)?;
+        check_range("limits.busy_objects_max", self.busy_objects_max, 1, 10_000_000)?;
+        check_range("limits.guests_memory_bytes_max", self.guests_memory_bytes_max, MIB, u64::MAX)?;
+        check_range("limits.call_threads", self.call_threads, 1, THREADS_MAX)?;
+        check_range("limits.cluster_threads", self.cluster_threads, 1, THREADS_MAX)?;
+        check_range("limits.compilations_max", self.compilations_max, 1, 1024)?;
+        check_range("limits.compile_memory_bytes_max", self.compile_memory_bytes_max, 256 * MIB, u64::MAX)?;
+        check_range("limits.unflushed_bytes_max", self.unflushed_bytes_max, MIB, u64::MAX)?;
+        check_range(
+            "limits.control_state_bytes_max",
+            self.control_state_bytes_max,
+            MIB,
+            STATE_BYTES_CEILING,
+        )?;
+        check_range("limits.workloads_max", self.workloads_max, 1, 1_000_000)?;
+        check_range("limits.disk_low_bytes", self.disk_low_bytes, DISK_LOW_BYTES_MIN, 1 << 50)?;
+        check_range("limits.disk_high_bytes", self.disk_high_bytes, self.disk_low_bytes, 1 << 50)
     }
 }
 
-/// Deadlines, leases and intervals. All on monotonic clocks.
+/// Deadlines, leases and intervals, all measured on monotonic clocks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Timings {
-    /// How long a call may take where the caller says nothing.
+    /// Call timeout if the caller does not specify one.
     pub call_default_ms: u64,
-    /// The longest that a caller may ask for, so that nothing waits for ever.
+    /// Maximum timeout that a caller may request, so that no call waits forever.
     pub call_max_ms: u64,
-    /// How long a streamed body may stand still, on either side, before it is broken off: who is gone, or
-    /// hangs, does not keep an instance.
+    /// Time that a streamed body may stall in either direction before it is aborted, so that a dead or hung
+    /// peer does not tie up an instance.
     pub body_idle_ms: u64,
-    /// How long a client may take to send a request's head. Slower is a hostile connection.
+    /// Time allowed for a client to send the request head. Slower connections are considered hostile.
     pub header_read_ms: u64,
-    /// How long a connection stays open between two requests. Balancers keep theirs for up to ten minutes,
-    /// and a request that meets the end of one fails: so this is longer.
+    /// Idle timeout between requests on a connection. Longer than the ten minutes for which load balancers
+    /// may keep idle connections, because a request that races with the close fails.
     pub keep_alive_ms: u64,
-    /// How long a deploy waits for all live nodes to compile and instantiate.
+    /// Time that a deploy waits for all live nodes to compile and instantiate the component.
     pub deploy_confirm_ms: u64,
-    /// How long one compilation may take before its child is ended.
+    /// Time allowed for one compilation before its process is killed.
     pub compile_ms: u64,
-    /// How long a node may serve after a renewal was sent. Short: a dead owner's shards wait for it. Of all
-    /// nodes that of the leader counts, for everybody; so it may be changed on one node after the other.
+    /// Time that a node may serve after sending a lease renewal. Kept short, because a dead owner's shards
+    /// wait this long. The leader's value applies to all nodes, so it can be changed one node at a time.
     pub lease_ms: u64,
-    /// How long the leader waits for all live nodes to seal before it goes on without the silent ones.
+    /// Time that the leader waits for all live nodes to seal before it continues without the unresponsive
+    /// ones.
     pub ack_wait_ms: u64,
-    /// How long a planned change lets calls under way finish first. A courtesy, not a promise.
+    /// Time that a planned change allows for in-flight calls to finish. Best effort.
     pub hold_ms: u64,
-    /// The control group's heartbeat interval. The leader grants leases for three of these after the last one
-    /// that a quorum has acknowledged, so shards wait for that, too, when it dies.
+    /// The Raft group's heartbeat interval. The leader grants leases for three intervals after the last
+    /// heartbeat that a quorum acknowledged, so this also adds to failover time when the leader dies.
     pub heartbeat_ms: u64,
-    /// The shortest time without a leader before a voter stands for election.
+    /// Minimum time without a leader before a voter starts an election.
     pub election_min_ms: u64,
-    /// The longest such time.
+    /// Maximum time without a leader before a voter starts an election.
     pub election_max_ms: u64,
-    /// The gossip interval.
     pub gossip_ms: u64,
-    /// How long a node with --bootstrap and a new disk listens whether another cluster expects a member at
-    /// its address: as long as nodes may pause between two tries to reach one. Not on loopback, where
-    /// clusters are made to be tried.
+    /// Time that a node with --bootstrap and a new disk listens for another cluster that expects a member at
+    /// its address. Matches the longest delay between a peer's connection attempts. Skipped on loopback,
+    /// where clusters are for experiments.
     pub bootstrap_listen_ms: u64,
-    /// The first pause between attempts to join.
+    /// Initial backoff between join attempts.
     pub join_retry_min_ms: u64,
-    /// The longest pause between attempts to join.
+    /// Maximum backoff between join attempts.
     pub join_retry_max_ms: u64,
-    /// How long a join token can be used that this node is asked for, unless its maker says otherwise; in
-    /// whole seconds.
+    /// Default lifetime of join tokens created through this node, rounded up to whole seconds.
     pub token_ms: u64,
-    /// How long a node that was told to end hands over and finishes calls before it ends anyway.
+    /// Time allowed during shutdown to hand over shards and finish calls before the node exits anyway.
     pub shutdown_ms: u64,
-    /// How long it serves on at most until the load balancers that ask `/readyz` know.
+    /// Maximum time to keep serving during shutdown until the load balancers that poll `/readyz` have
+    /// noticed.
     pub drain_ms: u64,
 }
 
@@ -230,31 +237,32 @@ impl Default for Timings {
 }
 
 impl Timings {
-    /// The spans of the shard protocol: those that nobody can set follow from those that can be.
+    /// Returns the shard protocol's timing. Values that are not configurable are derived from the configured
+    /// ones.
     pub fn protocol(&self) -> Timing {
         let ms = Duration::from_millis;
         let timing = Timing::DEFAULT.with_lease(ms(self.lease_ms)).with_heartbeats(ms(self.heartbeat_ms));
         timing.with_ack_wait(ms(self.ack_wait_ms)).with_hold(ms(self.hold_ms))
     }
 
-    /// How long a join token is good whose maker does not say.
-    pub fn token_life(&self) -> Duration {
+    /// Returns the default lifetime of a join token.
+    pub fn token_lifetime(&self) -> Duration {
         Duration::from_secs(self.token_ms.div_ceil(1000))
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        within("timings.call_default_ms", self.call_default_ms, 1, self.call_max_ms)?;
-        within("timings.call_max_ms", self.call_max_ms, 1, 3_600_000)?;
-        within("timings.body_idle_ms", self.body_idle_ms, 100, 3_600_000)?;
-        within("timings.header_read_ms", self.header_read_ms, 100, 3_600_000)?;
-        within("timings.keep_alive_ms", self.keep_alive_ms, 100, 86_400_000)?;
-        within("timings.drain_ms", self.drain_ms, 0, 3_600_000)?;
-        within("timings.lease_ms", self.lease_ms, 200, 60_000)?;
-        within("timings.ack_wait_ms", self.ack_wait_ms, 10, 60_000)?;
-        within("timings.hold_ms", self.hold_ms, 0, 10_000)?;
-        within("timings.heartbeat_ms", self.heartbeat_ms, 10, 10_000)?;
-        within("timings.gossip_ms", self.gossip_ms, 20, 60_000)?;
-        within("timings.token_ms", self.token_ms, 1, 86_400_000)?;
+        check_range("timings.call_default_ms", self.call_default_ms, 1, self.call_max_ms)?;
+        check_range("timings.call_max_ms", self.call_max_ms, 1, 3_600_000)?;
+        check_range("timings.body_idle_ms", self.body_idle_ms, 100, 3_600_000)?;
+        check_range("timings.header_read_ms", self.header_read_ms, 100, 3_600_000)?;
+        check_range("timings.keep_alive_ms", self.keep_alive_ms, 100, 86_400_000)?;
+        check_range("timings.drain_ms", self.drain_ms, 0, 3_600_000)?;
+        check_range("timings.lease_ms", self.lease_ms, 200, 60_000)?;
+        check_range("timings.ack_wait_ms", self.ack_wait_ms, 10, 60_000)?;
+        check_range("timings.hold_ms", self.hold_ms, 0, 10_000)?;
+        check_range("timings.heartbeat_ms", self.heartbeat_ms, 10, 10_000)?;
+        check_range("timings.gossip_ms", self.gossip_ms, 20, 60_000)?;
+        check_range("timings.token_ms", self.token_ms, 1, 86_400_000)?;
         if self.election_min_ms < 2 * self.heartbeat_ms {
             return Err(ConfigError::Timing(
                 "timings.election_min_ms must be at least twice timings.heartbeat_ms, \
@@ -281,19 +289,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_within_their_own_bounds() {
+    fn defaults_are_valid() {
         assert_eq!(Limits::default().validate(), Ok(()));
         assert_eq!(Timings::default().validate(), Ok(()));
     }
 
     #[test]
-    fn an_election_timeout_near_the_heartbeat_is_refused() {
+    fn rejects_election_timeout_near_heartbeat() {
         let timings = Timings { heartbeat_ms: 200, ..Timings::default() };
         assert!(matches!(timings.validate(), Err(ConfigError::Timing(_))));
     }
 
     #[test]
-    fn spans_that_nobody_sets_follow_from_those_that_are_set() {
+    fn derives_protocol_timing_from_config() {
         assert_eq!(Timings::default().protocol(), Timing::DEFAULT);
         let slow = Timings {
             heartbeat_ms: 1000,
@@ -310,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_deadline_above_the_longest_is_refused() {
+    fn rejects_default_timeout_above_max() {
         let timings = Timings { call_default_ms: 61_000, ..Timings::default() };
         assert!(matches!(timings.validate(), Err(ConfigError::OutOfRange { .. })));
     }

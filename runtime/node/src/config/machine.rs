@@ -1,40 +1,40 @@
-//! What the machine has, or the part of it that this process may use.
+//! Machine resources available to this process.
 
 use std::fs;
 use std::path::Path;
 
-/// Bytes of memory that this process may use: the machine's, or the least that a control group above it has.
-/// What a system does not tell is taken for 4 GiB.
+/// Returns the memory available to this process: the minimum of the machine's memory and the limits of all
+/// enclosing cgroups. Falls back to 4 GiB if the system reports neither.
 pub fn memory_bytes() -> u64 {
     memory_bytes_from(|path| fs::read_to_string(path).ok())
 }
 
 fn memory_bytes_from(read: impl Fn(&Path) -> Option<String>) -> u64 {
-    const UNTOLD: u64 = 4 << 30;
-    let machine = read(Path::new("/proc/meminfo")).and_then(|text| total(&text));
+    const FALLBACK_BYTES: u64 = 4 << 30;
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| parse_mem_total(&text));
     let group = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let bounds =
-        limits_above(&group).into_iter().filter_map(|path| read(Path::new(&path))?.trim().parse().ok());
-    bounds.chain(machine).min().unwrap_or(UNTOLD)
+    let limits =
+        cgroup_limit_files(&group).into_iter().filter_map(|path| read(Path::new(&path))?.trim().parse().ok());
+    limits.chain(machine).min().unwrap_or(FALLBACK_BYTES)
 }
 
-/// Has this process do without huge pages. The allocator spreads little data over much room, and each huge
-/// page that it touches stays whole in memory: a node would take half as much again, for calls that are 2 %
-/// faster.
-pub fn use_small_pages() {
-    // A kernel that refuses it costs memory, nothing else.
+/// Disables transparent huge pages for this process. The allocator spreads little data over a large address
+/// range, and every huge page that it touches stays fully resident. Huge pages would cost 50% more memory for
+/// 2% faster calls.
+pub fn disable_huge_pages() {
+    // A failure here only costs memory.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// `MemTotal` of `/proc/meminfo`, which counts in KiB.
-fn total(text: &str) -> Option<u64> {
+/// Parses `MemTotal`, which is in KiB, from `/proc/meminfo` and returns it in bytes.
+fn parse_mem_total(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
-/// The files that may bound a process, by its `/proc/self/cgroup`: each group's, up to the root. A container
-/// sees its own group as the root.
-fn limits_above(groups: &str) -> Vec<String> {
+/// Returns the memory limit files of the process's cgroup and all its ancestors, given `/proc/self/cgroup`. A
+/// container sees its own cgroup as the root.
+fn cgroup_limit_files(groups: &str) -> Vec<String> {
     let mut files = vec!["/sys/fs/cgroup/memory/memory.limit_in_bytes".to_owned()];
     let path = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
     let mut path = path.trim_end_matches('/');
@@ -42,7 +42,7 @@ fn limits_above(groups: &str) -> Vec<String> {
         // Above `memory.high` the kernel throttles the process, which would cost the node its lease.
         files.extend(["max", "high"].map(|limit| format!("/sys/fs/cgroup{path}/memory.{limit}")));
         match path.rsplit_once('/') {
-            Some((above, _)) => path = above,
+            Some((parent, _)) => path = parent,
             None => return files,
         }
     }
@@ -53,8 +53,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_memory_of_the_machine_and_of_each_group_counts() {
-        assert_eq!(total("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
+    fn uses_lowest_memory_limit() {
+        assert_eq!(parse_mem_total("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
         for group in ["/system.slice/shardloom.service", "/system.slice", ""] {
             for limit in ["max", "high"] {
                 let read = |path: &Path| {

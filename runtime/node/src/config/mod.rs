@@ -1,8 +1,7 @@
-//! Everything that one node can be told, in one struct: file, environment and flags all fill a
-//! [`NodeConfig`].
+//! Node configuration. The file, the environment and the flags all populate one [`NodeConfig`].
 //!
-//! Precedence is flags over environment over file over the defaults here; the CLI does the merging. A
-//! configuration that passed [`NodeConfig::validate`] is complete: nothing below re-checks it.
+//! Flags override the environment, which overrides the file, which overrides the defaults here. The CLI does
+//! the merging. A configuration that passed [`NodeConfig::validate`] is complete, and is not checked again.
 
 pub mod error;
 pub mod limits;
@@ -15,66 +14,63 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use shardloom_discovery::Place;
+use shardloom_discovery::SeedSource;
 
 pub use self::error::ConfigError;
-use self::error::{host_port, within};
+use self::error::{check_host_port, check_range};
 pub use self::limits::{Limits, Timings};
 pub use crate::log::LogFormat;
 
-/// The HTTP port of a node that was given none.
+/// The default HTTP port.
 pub const HTTP_PORT: u16 = 7080;
-/// The peer (QUIC, UDP) port of a node that was given none.
+/// The default peer port (QUIC over UDP).
 pub const PEER_PORT: u16 = 7081;
-/// The gossip (UDP) port of a node that was given none.
+/// The default gossip port (UDP).
 pub const GOSSIP_PORT: u16 = 7082;
 
-/// The most shards a cluster can be made with: shard numbers are interned as 16-bit in maps.
+/// The maximum number of shards in a cluster. Maps intern shard numbers as 16-bit integers.
 pub const SHARDS_MAX: u32 = 65_536;
-/// The most replicas a shard can have: a quorum of more costs latency and adds little safety.
+/// The maximum number of replicas per shard. A larger quorum costs latency and adds little safety.
 pub const REPLICAS_MAX: u32 = shardloom_sharding::map::REPLICAS_MAX as u32;
 
-/// The most machines that can be expected to make a cluster, since all of them are in one message. Larger
-/// clusters grow.
+/// The maximum number of nodes that can bootstrap a cluster together, because all of them must fit into one
+/// message. Larger clusters add nodes afterwards.
 pub const EXPECT_MAX: u32 = 50;
 
-/// The whole configuration of one node.
+/// The complete configuration of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeConfig {
     /// The data directory. Holds the node's identity, its logs and its components.
     pub data: PathBuf,
-    /// What people call the node; left out, the name of its host.
+    /// The node's display name. Defaults to the hostname.
     #[serde(default)]
     pub name: Option<String>,
-    /// Where the node listens.
+    /// The addresses to listen on.
     #[serde(default)]
     pub listen: Listen,
-    /// What the node tells others to dial, where that is not what it listens on.
+    /// The addresses to advertise, if they differ from the listen addresses.
     #[serde(default)]
     pub advertise: Advertise,
-    /// Make a new cluster at the first start. Ignored once the data directory belongs to one.
+    /// Creates a new cluster on first start. Ignored once the data directory belongs to one.
     #[serde(default)]
     pub bootstrap: Option<Bootstrap>,
-    /// Join a cluster at the first start. Ignored once the data directory belongs to one.
+    /// Joins a cluster on first start. Ignored once the data directory belongs to one.
     #[serde(default)]
     pub join: Option<Join>,
-    /// Meet nodes with the same secret: make a cluster with them, or join theirs.
+    /// Discovers nodes with the same secret, and forms a cluster with them or joins theirs.
     #[serde(default)]
-    pub find: Option<Find>,
-    /// Where the node stands and how much it can carry.
+    pub find: Option<DiscoveryConfig>,
+    /// The node's zone, capacity and labels.
     #[serde(default)]
     pub placement: Placement,
-    /// How clients are met.
     #[serde(default)]
     pub http: HttpConfig,
-    /// Where traces of calls go.
     #[serde(default)]
     pub traces: TraceConfig,
-    /// How lines of the log are written.
     #[serde(default)]
     pub log_format: LogFormat,
-    /// Sizes and counts that bound what the node holds at once.
+    /// Limits on the sizes and counts that the node holds at once.
     #[serde(default)]
     pub limits: Limits,
     /// Deadlines, leases and intervals.
@@ -88,14 +84,14 @@ pub struct NodeConfig {
 pub struct Listen {
     /// TCP: calls, administration, health, metrics.
     pub http: SocketAddr,
-    /// TCP: the page, and the API for it. No workload answers there. Left out, the IP address of `http` with
-    /// the number of `peer`.
+    /// TCP: the dashboard and its API. Workloads are not served here. Defaults to the IP address of `http`
+    /// with the port of `peer`.
     pub admin: Option<SocketAddr>,
     /// UDP: QUIC between nodes, mutual TLS.
     pub peer: SocketAddr,
     /// UDP: gossip, unauthenticated, hints only.
     pub gossip: SocketAddr,
-    /// PEM file of the certificate chain for HTTPS. Together with `http_key`.
+    /// PEM file with the certificate chain for HTTPS. Requires `http_key`.
     pub http_cert: Option<PathBuf>,
     /// PEM file of the private key for HTTPS.
     pub http_key: Option<PathBuf>,
@@ -118,14 +114,14 @@ impl Default for Listen {
 }
 
 impl Listen {
-    /// Where people connect.
+    /// Returns the dashboard's address.
     pub fn admin(&self) -> SocketAddr {
-        // Any other number may be the HTTP port of a second node on the machine.
+        // Any other port might be the HTTP port of a second node on this machine.
         self.admin.unwrap_or_else(|| SocketAddr::new(self.http.ip(), self.peer.port()))
     }
 
-    /// `[::]` stands for every address. A kernel without IPv6 refuses it: there that is `0.0.0.0`.
-    pub(crate) fn do_without_ipv6(&mut self) {
+    /// Replaces the wildcard `[::]` with `0.0.0.0`, for kernels without IPv6, which reject the former.
+    pub(crate) fn fall_back_to_ipv4(&mut self) {
         for address in [&mut self.http, &mut self.peer, &mut self.gossip].into_iter().chain(&mut self.admin) {
             if address.ip() == Ipv6Addr::UNSPECIFIED {
                 address.set_ip(Ipv4Addr::UNSPECIFIED.into());
@@ -133,13 +129,14 @@ impl Listen {
         }
     }
 
-    /// Certificate and key files, where HTTPS was asked for.
+    /// Returns the certificate and key files, if HTTPS is configured.
     pub fn https(&self) -> Option<(&Path, &Path)> {
         self.http_cert.as_deref().zip(self.http_key.as_deref())
     }
 }
 
-/// Addresses (`host:port`, names allowed) that others are told to dial; each defaults to the one bound.
+/// The addresses (`host:port`, hostnames allowed) that others should dial. Each defaults to the listen
+/// address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Advertise {
@@ -151,15 +148,15 @@ pub struct Advertise {
     pub gossip: Option<String>,
 }
 
-/// The fixed facts of a new cluster.
+/// The initial parameters of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Bootstrap {
-    /// How many shards there are, for ever.
+    /// The number of shards, which can never change.
     pub shards: u32,
-    /// How many nodes hold each shard's log.
+    /// The number of nodes that store each shard's log.
     pub replicas: u32,
-    /// Whether nodes with a good token become members by themselves.
+    /// Whether nodes with a valid token become members automatically.
     pub join_policy: JoinPolicy,
 }
 
@@ -169,14 +166,14 @@ impl Default for Bootstrap {
     }
 }
 
-/// Who turns a joining node into a member.
+/// The policy for admitting a joining node as a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JoinPolicy {
-    /// The leader, at once.
+    /// The leader admits it immediately.
     #[default]
     Auto,
-    /// An administrator, with `shardloom node add`.
+    /// An operator admits it with `shardloom node add`.
     Manual,
 }
 
@@ -189,14 +186,14 @@ impl From<JoinPolicy> for shardloom_control::JoinPolicy {
     }
 }
 
-/// How to find the cluster for the first time.
+/// Settings for joining an existing cluster on first start.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Join {
     /// Peer addresses (`host:port`) of members; all records of a DNS name are tried.
     pub addresses: Vec<String>,
-    /// The single-use token that `shardloom token create` printed. Empty if none was given: none is needed to
-    /// come back.
+    /// The single-use token from `shardloom token create`. Empty if none was given, because a restart needs
+    /// no token.
     #[serde(default)]
     pub token: String,
 }
@@ -208,30 +205,31 @@ impl std::fmt::Debug for Join {
     }
 }
 
-/// How nodes with the same secret find each other.
+/// Settings for discovering nodes that share a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Find {
-    /// Where they may be: `HOST[:PORT]`, `dns:NAME[:PORT]`, `srv:NAME` or `lan`.
+pub struct DiscoveryConfig {
+    /// The seed addresses: `HOST[:PORT]`, `dns:NAME[:PORT]`, `srv:NAME` or `lan`.
     pub places: Vec<String>,
-    /// The file with the secret; the same on every machine.
+    /// The file with the secret, which is the same on every machine.
     pub secret_file: PathBuf,
-    /// How many must be there before they make a cluster: more than half of all that begin without one.
+    /// The number of nodes required to form a cluster. It must be more than half of all nodes that start
+    /// without one.
     pub expect: u32,
-    /// The cluster that they make.
+    /// The parameters of the cluster that they form.
     #[serde(default)]
     pub cluster: Bootstrap,
 }
 
-/// What the planner knows about the node.
+/// The node's attributes for shard placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Placement {
-    /// The failure zone; replicas of a shard go to different ones where there are several.
+    /// The failure zone. A shard's replicas go to different zones if there are several.
     pub zone: String,
-    /// How much the node can carry, relative to the others.
+    /// The node's capacity relative to the others.
     pub capacity: u32,
-    /// Free labels, shown in the node list.
+    /// Free-form labels, shown in the node list.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -241,21 +239,21 @@ impl Default for Placement {
     }
 }
 
-/// How clients are met, and whom among them a node believes.
+/// Settings for client connections and trusted proxies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct HttpConfig {
-    /// Networks of proxies that say by `x-forwarded-*` whose requests they pass on.
+    /// The networks of proxies whose `x-forwarded-*` headers are trusted.
     pub trusted_proxies: Vec<IpNet>,
-    /// Origins (`https://shop.example`) whose pages may call workloads and read the API's description; `*`
-    /// for all.
+    /// The origins (`https://shop.example`) whose pages may call workloads and read the API description, or
+    /// `*` for all.
     pub origins: Vec<String>,
-    /// Where people find the page, by a proxy or by a name of its own: `https://admin.example`.
+    /// The dashboard's public URL, if it is behind a proxy or has its own hostname: `https://admin.example`.
     pub admin_url: Option<String>,
-    /// Whether each request at the address for clients has a line in the node's log.
+    /// Whether to log every request to the client address.
     pub access_log: bool,
-    /// Whether a grant may lead components to this machine's loopback addresses, but for the cluster's own
-    /// ports: for development.
+    /// Whether grants may let components reach this machine's loopback addresses, except for the cluster's
+    /// own ports. Intended for development.
     pub loopback_grants: bool,
 }
 
@@ -275,18 +273,18 @@ impl HttpConfig {
     }
 }
 
-/// Which calls are traced, and who is told.
+/// Trace sampling and export settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TraceConfig {
-    /// A collector that takes OTLP over HTTP: `http://HOST:4318`.
+    /// An OTLP/HTTP collector: `http://HOST:4318`.
     pub collector: Option<String>,
-    /// The share of calls that are traced without their callers asking for it, from 0 to 1.
+    /// The fraction of calls, from 0 to 1, that are traced even though their callers did not request it.
     pub share: f64,
 }
 
 impl NodeConfig {
-    /// A node with defaults everywhere, on a data directory.
+    /// Creates a default configuration for a data directory.
     pub fn new(data: impl Into<PathBuf>) -> Self {
         Self {
             data: data.into(),
@@ -305,53 +303,50 @@ impl NodeConfig {
         }
     }
 
-    /// The `host:port` that clients are told.
+    /// Returns the `host:port` that is advertised to clients.
     pub fn http_address(&self) -> String {
         self.advertise.http.clone().unwrap_or_else(|| self.listen.http.to_string())
     }
 
-    /// The `host:port` that other nodes dial.
+    /// Returns the `host:port` that other nodes dial.
     pub fn peer_address(&self) -> String {
         self.advertise.peer.clone().unwrap_or_else(|| self.listen.peer.to_string())
     }
 
-    /// The `host:port` that other nodes gossip with.
+    /// Returns the `host:port` that other nodes gossip with.
     pub fn gossip_address(&self) -> String {
         self.advertise.gossip.clone().unwrap_or_else(|| self.listen.gossip.to_string())
     }
 
-    /// Checks everything that can be checked without touching disk or network.
-    ///
-    /// # Errors
-    /// The first contradiction found, worded for whoever wrote the configuration.
+    /// Checks everything that can be checked without disk or network access, and returns the first error.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let starts = [self.bootstrap.is_some(), self.join.is_some(), self.find.is_some()];
         if starts.into_iter().filter(|given| *given).count() > 1 {
-            return Err(ConfigError::BothStarts);
+            return Err(ConfigError::ConflictingStartModes);
         }
         if let Some(find) = &self.find {
-            within("expect", find.expect.into(), 1, EXPECT_MAX.into())?;
-            check_places(&find.places)?;
+            check_range("expect", find.expect.into(), 1, EXPECT_MAX.into())?;
+            check_seeds(&find.places)?;
         }
         if let Some(bootstrap) = self.bootstrap.as_ref().or(self.find.as_ref().map(|find| &find.cluster)) {
-            within("shards", bootstrap.shards.into(), 1, SHARDS_MAX.into())?;
-            within("replicas", bootstrap.replicas.into(), 1, REPLICAS_MAX.into())?;
+            check_range("shards", bootstrap.shards.into(), 1, SHARDS_MAX.into())?;
+            check_range("replicas", bootstrap.replicas.into(), 1, REPLICAS_MAX.into())?;
         }
         if let Some(join) = &self.join {
             if join.addresses.is_empty() {
-                return Err(ConfigError::JoinNowhere);
+                return Err(ConfigError::NoJoinAddress);
             }
-            join.addresses.iter().try_for_each(|address| host_port("join", address))?;
+            join.addresses.iter().try_for_each(|address| check_host_port("join", address))?;
         }
         self.name.as_deref().map_or(Ok(()), node_name::check)?;
-        within("capacity", self.placement.capacity.into(), 1, 1_000_000)?;
+        check_range("capacity", self.placement.capacity.into(), 1, 1_000_000)?;
         self.validate_addresses()?;
         let collector = self.traces.collector.as_deref().unwrap_or("http://");
         if !["http://", "https://"].iter().any(|scheme| collector.starts_with(scheme)) {
             return Err(ConfigError::Collector(collector.to_owned()));
         }
         if !(0.0..=1.0).contains(&self.traces.share) {
-            return Err(ConfigError::Share(self.traces.share.to_string()));
+            return Err(ConfigError::TraceShare(self.traces.share.to_string()));
         }
         self.http.validate()?;
         self.limits.validate()?;
@@ -361,22 +356,22 @@ impl NodeConfig {
     fn validate_addresses(&self) -> Result<(), ConfigError> {
         let listen = &self.listen;
         if listen.http_cert.is_some() != listen.http_key.is_some() {
-            return Err(ConfigError::HalfHttps);
+            return Err(ConfigError::IncompleteHttps);
         }
         let open = [listen.http, listen.admin()].into_iter().find(|address| !address.ip().is_loopback());
         if let Some(address) = open.filter(|_| listen.https().is_none() && !listen.insecure_http) {
             return Err(ConfigError::PlainHttp(address));
         }
-        for (name, bound, told) in [
+        for (name, bound, advertised) in [
             ("http", listen.http, &self.advertise.http),
             ("peer", listen.peer, &self.advertise.peer),
             ("gossip", listen.gossip, &self.advertise.gossip),
         ] {
-            match told {
-                Some(address) => host_port(name, address)?,
-                // Whoever looks for others finds out by which way they reach it.
+            match advertised {
+                Some(address) => check_host_port(name, address)?,
+                // With discovery, the node finds out at which address the others reach it.
                 None if bound.ip().is_unspecified() && self.find.is_none() => {
-                    return Err(ConfigError::NothingToDial { listen: bound, name });
+                    return Err(ConfigError::WildcardNotAdvertised { listen: bound, name });
                 }
                 None => {}
             }
@@ -385,12 +380,12 @@ impl NodeConfig {
     }
 }
 
-fn check_places(places: &[String]) -> Result<(), ConfigError> {
-    if places.is_empty() {
-        return Err(ConfigError::FindNowhere);
+fn check_seeds(seeds: &[String]) -> Result<(), ConfigError> {
+    if seeds.is_empty() {
+        return Err(ConfigError::NoSeeds);
     }
-    let check = |place: &String| place.parse::<Place>().map(drop);
-    places.iter().try_for_each(check).map_err(|error| ConfigError::Find(error.to_string()))
+    let check = |seed: &String| seed.parse::<SeedSource>().map(drop);
+    seeds.iter().try_for_each(check).map_err(|error| ConfigError::InvalidSeed(error.to_string()))
 }
 
 #[cfg(test)]
@@ -398,11 +393,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_ipv6_every_address_is_every_one_of_ipv4() {
+    fn wildcard_falls_back_to_ipv4() {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
         let (http, admin, peer) = (at("[::]:1"), Some(at("[::]:2")), at("[::1]:3"));
         let mut listen = Listen { http, admin, peer, ..Listen::default() };
-        listen.do_without_ipv6();
+        listen.fall_back_to_ipv4();
         assert_eq!([listen.http, listen.admin(), listen.peer], [at("0.0.0.0:1"), at("0.0.0.0:2"), peer]);
     }
 
@@ -412,13 +407,13 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_one_line_is_a_whole_configuration() {
+    fn data_directory_alone_is_sufficient() {
         let config: NodeConfig = toml::from_str("data = 'd'").unwrap();
         assert_eq!(config, NodeConfig::new("d"));
     }
 
     #[test]
-    fn every_setting_survives_its_own_file() {
+    fn config_round_trips_through_toml() {
         let mut config = NodeConfig::new("d");
         config.join = Some(Join { addresses: vec!["seed.example:7081".into()], token: "t".into() });
         config.placement.labels.insert("disk".into(), "nvme".into());
@@ -427,19 +422,19 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_setting_is_refused() {
+    fn unknown_setting_is_rejected() {
         let error = toml::from_str::<NodeConfig>("data = 'd'\n[limits]\nbody_byte_max = 1").unwrap_err();
         assert!(error.to_string().contains("body_byte_max"), "{error}");
     }
 
     #[test]
-    fn a_token_does_not_reach_the_log() {
+    fn debug_output_hides_token() {
         let join = Join { addresses: vec![], token: "very-secret".into() };
         assert!(!format!("{join:?}").contains("very-secret"));
     }
 
     #[test]
-    fn plain_http_beyond_loopback_must_be_asked_for() {
+    fn public_plain_http_requires_opt_in() {
         let mut config = NodeConfig::new("d");
         config.listen.http = "10.0.0.1:7080".parse().unwrap();
         assert!(matches!(config.validate(), Err(ConfigError::PlainHttp(_))));
@@ -447,16 +442,16 @@ mod tests {
         assert_eq!(config.validate(), Ok(()));
         config.listen.insecure_http = false;
         config.listen.http_cert = Some("c.pem".into());
-        assert_eq!(config.validate(), Err(ConfigError::HalfHttps));
+        assert_eq!(config.validate(), Err(ConfigError::IncompleteHttps));
         config.listen.http_key = Some("k.pem".into());
         assert_eq!(config.validate(), Ok(()));
     }
 
     #[test]
-    fn an_address_that_nobody_can_dial_is_refused() {
+    fn undialable_address_is_rejected() {
         let mut config = NodeConfig::new("d");
         config.listen.peer = "0.0.0.0:7081".parse().unwrap();
-        assert!(matches!(config.validate(), Err(ConfigError::NothingToDial { name: "peer", .. })));
+        assert!(matches!(config.validate(), Err(ConfigError::WildcardNotAdvertised { name: "peer", .. })));
         config.advertise.peer = Some("node-1.example:7081".into());
         assert_eq!(config.validate(), Ok(()));
         config.advertise.peer = Some("node-1.example".into());
@@ -464,10 +459,10 @@ mod tests {
     }
 
     #[test]
-    fn one_way_to_begin_at_most() {
+    fn start_modes_are_exclusive() {
         let mut config = NodeConfig::new("d");
         config.bootstrap = Some(Bootstrap::default());
         config.join = Some(Join { addresses: vec!["a:1".into()], token: String::new() });
-        assert_eq!(config.validate(), Err(ConfigError::BothStarts));
+        assert_eq!(config.validate(), Err(ConfigError::ConflictingStartModes));
     }
 }

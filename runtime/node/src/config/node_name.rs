@@ -1,19 +1,16 @@
-//! What people call a node: `--name`, or the name of its host. Nothing is decided by it, and several nodes
-//! may have the same.
+//! A node's display name: `--name`, or the hostname. It has no effect on behaviour and need not be unique.
 
 use std::collections::BTreeMap;
 
 use super::error::ConfigError;
 
-/// The label by which the other nodes hear of it: members have no other place for it.
+/// The label that carries the name to other nodes, since members have no field for it.
 const LABEL: &str = "shardloom.name";
-/// The most characters; a host's name has at most as many.
+/// Maximum name length, which is also the maximum length of a hostname.
 const CHARACTERS_MAX: usize = 64;
 
-/// Checks a name that was given.
-///
-/// # Errors
-/// If it would not stand in a table or on a command line as it is, or reads as an id.
+/// Validates a node name. Rejects names that cannot appear unquoted in a table or on a command line, and
+/// names that look like a node ID.
 pub(crate) fn check(name: &str) -> Result<(), ConfigError> {
     let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let is_id = name.len() == 16 && name.chars().all(|c| c.is_ascii_hexdigit());
@@ -23,23 +20,26 @@ pub(crate) fn check(name: &str) -> Result<(), ConfigError> {
     }
 }
 
-/// The node's labels, with the name that it was given or its host's.
-pub(crate) fn named(name: Option<&str>, mut labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
-    match name.map(str::to_owned).or_else(of_host) {
+/// Returns `labels` with the name label set to `name`, or to the hostname by default.
+pub(crate) fn with_name_label(
+    name: Option<&str>,
+    mut labels: BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    match name.map(str::to_owned).or_else(hostname) {
         Some(name) => labels.insert(LABEL.to_owned(), name),
         None => labels.remove(LABEL),
     };
     labels
 }
 
-/// The host's name, where the system tells it.
-fn of_host() -> Option<String> {
+/// Returns the hostname, if it is available and is a valid node name.
+fn hostname() -> Option<String> {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     Some(host.trim().to_owned()).filter(|host| check(host).is_ok())
 }
 
-/// Takes the name out of a member's labels; older builds have said none.
-pub(crate) fn taken_from(labels: &mut BTreeMap<String, String>) -> String {
+/// Removes the name from a member's labels and returns it. Empty for older builds, which report no name.
+pub(crate) fn take_from_labels(labels: &mut BTreeMap<String, String>) -> String {
     labels.remove(LABEL).unwrap_or_default()
 }
 
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_one_word_that_is_no_id() {
+    fn validates_names() {
         for good in ["web-1", "db_2.example.org", "7"] {
             assert_eq!(check(good), Ok(()), "{good}");
         }
@@ -58,10 +58,10 @@ mod tests {
     }
 
     #[test]
-    fn the_name_travels_beside_the_labels() {
+    fn name_round_trips_through_labels() {
         let own = BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]);
-        let mut told = named(Some("web-1"), own.clone());
-        assert_eq!((taken_from(&mut told), &told), ("web-1".to_owned(), &own));
-        assert_eq!(taken_from(&mut told), "");
+        let mut labels = with_name_label(Some("web-1"), own.clone());
+        assert_eq!((take_from_labels(&mut labels), &labels), ("web-1".to_owned(), &own));
+        assert_eq!(take_from_labels(&mut labels), "");
     }
 }

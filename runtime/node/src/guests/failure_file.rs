@@ -1,4 +1,4 @@
-//! Keeps the lines about failures over a restart of the node: in a file, one JSON object a line.
+//! Persists failure log lines across node restarts, in a file with one JSON object per line.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -9,44 +9,45 @@ use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
 
-use super::log_lines::GuestLines;
+use super::log_lines::GuestLog;
 
-/// How often it is written at most. A crash loses the lines since then.
-const WRITE_EVERY: Duration = Duration::from_secs(1);
-/// How long a line is kept: longer than a weekend. It names a key, which somebody may want forgotten.
-const KEPT_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Minimum interval between writes. A crash loses the lines since the last write.
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+/// Retention time of a line. Longer than a weekend, but limited because a line contains a key, which may have
+/// to be erased.
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Only the node's user may read it.
 const FILE_MODE: u32 = 0o600;
 
-/// The file, and the lines that it follows; cheap to clone.
+/// The failure file and the log that it mirrors. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct FailureFile {
-    /// Held while it is written.
+    /// Locked while the file is being written.
     path: Arc<Mutex<PathBuf>>,
-    lines: Arc<GuestLines>,
+    lines: Arc<GuestLog>,
 }
 
 impl FailureFile {
-    /// Adds what the file has to the lines. What cannot be read of it is passed over.
-    pub(crate) fn open(path: PathBuf, lines: Arc<GuestLines>) -> FailureFile {
-        let kept = fs::read(&path).unwrap_or_default();
-        let read = kept.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
-        read.for_each(|line| lines.take(line));
+    /// Loads the file's lines into `lines`, skipping any that cannot be parsed.
+    pub(crate) fn open(path: PathBuf, lines: Arc<GuestLog>) -> FailureFile {
+        let contents = fs::read(&path).unwrap_or_default();
+        let read = contents.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
+        read.for_each(|line| lines.push(line));
         FailureFile { path: Arc::new(Mutex::new(path)), lines }
     }
 
-    /// Writes it whenever there is something new, for as long as the node runs.
-    pub(crate) async fn follow(self) {
+    /// Periodically writes the file if the failures have changed. Never returns.
+    pub(crate) async fn run(self) {
         loop {
-            tokio::time::sleep(WRITE_EVERY).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
             self.write().await;
         }
     }
 
-    /// Writes it, if there is something new.
+    /// Writes the file if the failures have changed.
     pub(crate) async fn write(&self) {
-        self.lines.forget_failures_before(now_unix_ms().saturating_sub(KEPT_AGE_MAX.as_millis() as u64));
-        if !self.lines.have_failures_changed() {
+        self.lines.forget_failures_before(now_unix_ms().saturating_sub(RETENTION.as_millis() as u64));
+        if !self.lines.take_failures_changed() {
             return;
         }
         let file = self.clone();
@@ -58,18 +59,18 @@ impl FailureFile {
     fn replace(&self) -> io::Result<()> {
         let path = self.path.lock().unwrap_or_else(PoisonError::into_inner);
         let mut text = Vec::new();
-        for line in self.lines.follow(usize::MAX, |line| line.failure.is_some()).0 {
+        for line in self.lines.subscribe(usize::MAX, |line| line.failure.is_some()).0 {
             serde_json::to_writer(&mut text, &*line)?;
             text.push(b'\n');
         }
-        let draft = path.with_extension("new");
+        let temporary = path.with_extension("new");
         OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(true)
             .mode(FILE_MODE)
-            .open(&draft)?
+            .open(&temporary)?
             .write_all(&text)?;
-        fs::rename(draft, &*path)
+        fs::rename(temporary, &*path)
     }
 }

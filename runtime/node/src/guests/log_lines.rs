@@ -1,5 +1,5 @@
-//! What the guests of this node have said, and what it says of their failures: the newest lines are kept in
-//! memory, and those to come can be followed.
+//! The log output of this node's guests, and the node's reports of their failures. The newest lines are
+//! retained in memory, and readers can subscribe to new ones.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -7,95 +7,95 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::logs::{Failure, LogLine};
-use shardloom_api::text::in_one_line;
+use shardloom_api::text::escape_line;
 use shardloom_host::{GuestLine, LogLevel, LogSink};
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::broadcast;
 
-/// Lines that a node keeps: enough to see what led to a failure.
-pub const KEPT_MAX: usize = 1_000;
-/// Bytes of text in them: long lines push more of the old ones out.
-const KEPT_BYTES_MAX: usize = 4 << 20;
-/// What a line counts for beside its text, so that short ones are as bounded as long ones, in bytes.
-const LINE_BYTES: usize = KEPT_BYTES_MAX / KEPT_MAX;
-/// Lines that one who follows may be behind before it misses some.
-const BEHIND_MAX: usize = 1_024;
+/// Maximum number of retained lines, enough to see what led to a failure.
+pub const RETAINED_MAX: usize = 1_000;
+/// Maximum total text size of the retained lines. Long lines evict more old ones.
+const RETAINED_BYTES_MAX: usize = 4 << 20;
+/// Fixed cost per line in bytes, added to its text size so that short lines are limited as much as long ones.
+const LINE_OVERHEAD_BYTES: usize = RETAINED_BYTES_MAX / RETAINED_MAX;
+/// Number of lines that a subscriber may lag before it misses some.
+const LAG_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
-struct Kept {
+struct LogBuffer {
     lines: VecDeque<Arc<LogLine>>,
     bytes: usize,
-    /// What the lines of each workload count for, failures apart: whoever says much loses its own lines, and
-    /// its failures last.
+    /// The cost of each workload's lines, with failures counted separately. A noisy workload evicts its own
+    /// lines, and its failures survive.
     shares: BTreeMap<(String, bool), usize>,
     have_failures_changed: bool,
 }
 
-impl Kept {
+impl LogBuffer {
     fn add(&mut self, line: &Arc<LogLine>) {
         self.have_failures_changed |= line.failure.is_some();
         self.bytes += bytes(line);
-        *self.shares.entry(share(line)).or_default() += LINE_BYTES + bytes(line);
+        *self.shares.entry(share_key(line)).or_default() += LINE_OVERHEAD_BYTES + bytes(line);
         self.lines.push_back(Arc::clone(line));
-        while self.lines.len() > KEPT_MAX || self.bytes > KEPT_BYTES_MAX {
-            self.drop_oldest_of_largest();
+        while self.lines.len() > RETAINED_MAX || self.bytes > RETAINED_BYTES_MAX {
+            self.evict_from_largest_share();
         }
     }
 
-    fn drop_oldest_of_largest(&mut self) {
+    fn evict_from_largest_share(&mut self) {
         let largest = self.shares.iter().max_by_key(|(_, bytes)| **bytes);
         let largest = largest.map(|((workload, are_failures), _)| (workload, *are_failures));
-        let place =
+        let index =
             self.lines.iter().position(|line| Some((&line.workload, line.failure.is_some())) == largest);
-        // The share of a line that is there is there as well.
-        self.remove(place.unwrap_or(0));
+        // Every retained line has a share, so a match always exists.
+        self.remove(index.unwrap_or(0));
     }
 
-    fn forget_failures(&mut self, is_meant: impl Fn(&LogLine, &Failure) -> bool) {
-        let is_meant =
-            |line: &Arc<LogLine>| line.failure.as_ref().is_some_and(|failure| is_meant(line, failure));
-        while let Some(place) = self.lines.iter().position(is_meant) {
-            self.remove(place);
+    fn forget_failures(&mut self, predicate: impl Fn(&LogLine, &Failure) -> bool) {
+        let predicate =
+            |line: &Arc<LogLine>| line.failure.as_ref().is_some_and(|failure| predicate(line, failure));
+        while let Some(index) = self.lines.iter().position(predicate) {
+            self.remove(index);
         }
     }
 
-    fn remove(&mut self, place: usize) {
-        let Some(line) = self.lines.remove(place) else { return };
+    fn remove(&mut self, index: usize) {
+        let Some(line) = self.lines.remove(index) else { return };
         self.have_failures_changed |= line.failure.is_some();
         self.bytes -= bytes(&line);
-        if let Entry::Occupied(mut left) = self.shares.entry(share(&line)) {
-            *left.get_mut() -= LINE_BYTES + bytes(&line);
-            if *left.get() == 0 {
-                left.remove();
+        if let Entry::Occupied(mut entry) = self.shares.entry(share_key(&line)) {
+            *entry.get_mut() -= LINE_OVERHEAD_BYTES + bytes(&line);
+            if *entry.get() == 0 {
+                entry.remove();
             }
         }
     }
 }
 
-/// The lines of all guests of a node.
+/// The log lines of all guests on a node.
 #[derive(Debug)]
-pub struct GuestLines {
-    kept: Mutex<Kept>,
-    coming: broadcast::Sender<Arc<LogLine>>,
+pub struct GuestLog {
+    buffer: Mutex<LogBuffer>,
+    sender: broadcast::Sender<Arc<LogLine>>,
 }
 
-impl Default for GuestLines {
-    fn default() -> GuestLines {
-        GuestLines { kept: Mutex::default(), coming: broadcast::Sender::new(BEHIND_MAX) }
+impl Default for GuestLog {
+    fn default() -> GuestLog {
+        GuestLog { buffer: Mutex::default(), sender: broadcast::Sender::new(LAG_MAX) }
     }
 }
 
-impl GuestLines {
-    /// Where the lines of one workload's guest on one shard go: here, and into the node's own log.
+impl GuestLog {
+    /// Returns the log sink for a workload's guest on one shard. It writes to this log and to the node's log.
     pub fn sink(self: &Arc<Self>, workload: &str, shard: ShardId) -> LogSink {
         let (lines, workload): (_, Arc<str>) = (Arc::clone(self), Arc::from(workload));
         LogSink::new(move |line: GuestLine<'_>| {
             trace(&workload, shard, &line);
-            lines.take(LogLine {
+            lines.push(LogLine {
                 at_ms: now_unix_ms(),
                 workload: workload.to_string(),
                 shard: shard.0,
-                level: name(line.level).to_owned(),
+                level: level_name(line.level).to_owned(),
                 context: line.context.to_owned(),
                 message: line.message.to_owned(),
                 dropped: line.dropped,
@@ -104,48 +104,49 @@ impl GuestLines {
         })
     }
 
-    /// Keeps a line, and passes it to those who follow.
-    pub fn take(&self, line: LogLine) {
+    /// Retains a line and sends it to subscribers.
+    pub fn push(&self, line: LogLine) {
         let line = Arc::new(line);
-        let mut kept = self.kept();
-        kept.add(&line);
-        // Nobody may be following. Under the lock: who begins to follow misses no line and gets none twice.
-        let _ = self.coming.send(line);
+        let mut buffer = self.lock();
+        buffer.add(&line);
+        // There may be no subscribers. Sending under the lock ensures that a new subscriber neither misses a
+        // line nor gets one twice.
+        let _ = self.sender.send(line);
     }
 
-    /// Forgets the failures of a key.
+    /// Removes the failure lines of a key.
     pub fn forget(&self, workload: &str, key: &str) {
-        self.kept().forget_failures(|line, failure| {
+        self.lock().forget_failures(|line, failure| {
             line.workload == workload && failure.key.as_deref() == Some(key)
         });
     }
 
-    /// Forgets those from before a time, in milliseconds since 1970.
+    /// Removes the failure lines older than `time`, in Unix milliseconds.
     pub fn forget_failures_before(&self, time: u64) {
-        self.kept().forget_failures(|line, _| line.at_ms < time);
+        self.lock().forget_failures(|line, _| line.at_ms < time);
     }
 
-    /// Whether the lines about failures are others than when this was last asked.
-    pub fn have_failures_changed(&self) -> bool {
-        std::mem::take(&mut self.kept().have_failures_changed)
+    /// Returns whether the failure lines have changed since the last call.
+    pub fn take_failures_changed(&self) -> bool {
+        std::mem::take(&mut self.lock().have_failures_changed)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LogBuffer> {
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The newest lines, at most so many of those that are wanted, oldest first; and all that come after
-    /// them.
-    pub fn follow(
+    /// Returns the newest `limit` lines that match the predicate, oldest first, and a receiver for all later
+    /// lines.
+    pub fn subscribe(
         &self,
-        most: usize,
-        wanted: impl Fn(&LogLine) -> bool,
+        limit: usize,
+        predicate: impl Fn(&LogLine) -> bool,
     ) -> (Vec<Arc<LogLine>>, broadcast::Receiver<Arc<LogLine>>) {
-        let kept = self.kept();
+        let buffer = self.lock();
         let mut newest: Vec<_> =
-            kept.lines.iter().rev().filter(|line| wanted(line)).take(most).cloned().collect();
+            buffer.lines.iter().rev().filter(|line| predicate(line)).take(limit).cloned().collect();
         newest.reverse();
-        (newest, self.coming.subscribe())
+        (newest, self.sender.subscribe())
     }
 }
 
@@ -154,12 +155,12 @@ fn bytes(line: &LogLine) -> usize {
     line.context.len() + line.message.len() + key.map_or(0, String::len)
 }
 
-/// With which others a line shares its room.
-fn share(line: &LogLine) -> (String, bool) {
+/// Returns the key of the share that a line counts against.
+fn share_key(line: &LogLine) -> (String, bool) {
     (line.workload.clone(), line.failure.is_some())
 }
 
-fn name(level: LogLevel) -> &'static str {
+fn level_name(level: LogLevel) -> &'static str {
     match level {
         LogLevel::Trace => "trace",
         LogLevel::Debug => "debug",
@@ -170,10 +171,10 @@ fn name(level: LogLevel) -> &'static str {
     }
 }
 
-/// Writes a line into the node's log.
+/// Writes a line to the node's log.
 fn trace(workload: &str, shard: ShardId, line: &GuestLine<'_>) {
     let GuestLine { level, context, message, dropped } = line;
-    let message = in_one_line(message);
+    let message = escape_line(message);
     match level {
         LogLevel::Trace => {
             tracing::trace!(target: "guest", workload, %shard, context, dropped, "{message}")
@@ -193,22 +194,21 @@ fn trace(workload: &str, shard: ShardId, line: &GuestLine<'_>) {
     }
 }
 
-/// The modules of interpreters. Their functions tell nothing of the program, which says itself what it has
-/// thrown.
+/// Interpreter modules. Their frames say nothing about the program, which reports its own exceptions.
 const INTERPRETERS: [&str; 3] = ["componentize_py_runtime.wasm!", "libpython", "libc.so!"];
 
-/// A guest's stack without the frames that tell nobody anything; nothing where none is left but the call
-/// itself.
-pub fn telling(backtrace: &str) -> String {
+/// Removes uninformative frames from a guest's backtrace. Returns an empty string if only the entry point
+/// remains.
+pub fn filter_backtrace(backtrace: &str) -> String {
     let is_frame = |line: &&str| line.contains(" - ") && line.contains('!');
-    let tells = |line: &&str| {
+    let is_informative = |line: &&str| {
         !line.contains("!<wasm function ") && !INTERPRETERS.iter().any(|module| line.contains(module))
     };
     let is_call = |line: &&str| line.contains('#');
-    if backtrace.lines().filter(is_frame).filter(tells).all(|line| is_call(&line)) {
+    if backtrace.lines().filter(is_frame).filter(is_informative).all(|line| is_call(&line)) {
         return String::new();
     }
-    backtrace.lines().filter(|line| !is_frame(line) || tells(line)).collect::<Vec<_>>().join("\n")
+    backtrace.lines().filter(|line| !is_frame(line) || is_informative(line)).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -220,43 +220,44 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_lines_are_kept_and_those_to_come_are_followed() {
-        let lines = GuestLines::default();
-        for number in 0..KEPT_MAX + 5 {
-            lines.take(line(&number.to_string()));
+    fn retains_newest_lines_and_streams_new() {
+        let lines = GuestLog::default();
+        for number in 0..RETAINED_MAX + 5 {
+            lines.push(line(&number.to_string()));
         }
-        let (newest, mut coming) = lines.follow(2, |line| line.message.ends_with('3'));
+        let (newest, mut receiver) = lines.subscribe(2, |line| line.message.ends_with('3'));
         assert_eq!(newest.iter().map(|line| &line.message[..]).collect::<Vec<_>>(), ["993", "1003"]);
-        assert_eq!(lines.follow(usize::MAX, |_| true).0.len(), KEPT_MAX);
-        lines.take(line("next"));
-        assert_eq!(coming.try_recv().unwrap().message, "next");
-        assert!(coming.try_recv().is_err());
+        assert_eq!(lines.subscribe(usize::MAX, |_| true).0.len(), RETAINED_MAX);
+        lines.push(line("next"));
+        assert_eq!(receiver.try_recv().unwrap().message, "next");
+        assert!(receiver.try_recv().is_err());
     }
 
     #[test]
-    fn a_stack_tells_where_the_program_was_and_nothing_of_an_interpreter() {
+    fn backtrace_omits_interpreter_frames() {
         let call = "    2: 0x3 - <unknown>!wasi:http/incoming-handler@0.2.0#handle";
         let stack = |frames: &[&str]| {
             format!("error while executing at wasm backtrace:\n{}\n{call}", frames.join("\n"))
         };
         let (own, unnamed) =
             ("    0: 0x1 - shop.wasm!shop::price", "    1: 0x2 - <unknown>!<wasm function 7>");
-        assert_eq!(telling(&stack(&[own, unnamed])), stack(&[own]));
-        assert_eq!(telling(&stack(&["    0: 0x1 - libc.so!abort", unnamed])), "");
-        assert_eq!(telling(""), "");
+        assert_eq!(filter_backtrace(&stack(&[own, unnamed])), stack(&[own]));
+        assert_eq!(filter_backtrace(&stack(&["    0: 0x1 - libc.so!abort", unnamed])), "");
+        assert_eq!(filter_backtrace(""), "");
     }
 
     #[test]
-    fn whoever_says_much_pushes_out_nobody_elses_lines_and_no_trap() {
-        let lines = GuestLines::default();
-        lines.take(LogLine { workload: "quiet".into(), ..line("once") });
-        lines.take(LogLine { failure: Some(Failure::default()), ..line("trapped") });
-        (0..3 * KEPT_MAX).for_each(|number| lines.take(line(&"x".repeat(number))));
-        let kept = lines.follow(usize::MAX, |_| true).0;
+    fn noisy_workload_evicts_own_lines() {
+        let lines = GuestLog::default();
+        lines.push(LogLine { workload: "quiet".into(), ..line("once") });
+        lines.push(LogLine { failure: Some(Failure::default()), ..line("trapped") });
+        (0..3 * RETAINED_MAX).for_each(|number| lines.push(line(&"x".repeat(number))));
+        let retained = lines.subscribe(usize::MAX, |_| true).0;
         assert!(
-            kept.len() <= KEPT_MAX && kept.iter().map(|line| bytes(line)).sum::<usize>() <= KEPT_BYTES_MAX
+            retained.len() <= RETAINED_MAX
+                && retained.iter().map(|line| bytes(line)).sum::<usize>() <= RETAINED_BYTES_MAX
         );
-        let first: Vec<_> = kept.iter().take(2).map(|line| &line.message[..]).collect();
+        let first: Vec<_> = retained.iter().take(2).map(|line| &line.message[..]).collect();
         assert_eq!(first, ["once", "trapped"]);
     }
 }

@@ -1,7 +1,7 @@
-//! The components of this node: here, compiled and ready, or fetched from a peer that has them.
+//! The node's components: compiles and caches them, and fetches missing ones from peers.
 //!
-//! Beside them is what guests use: [`outgoing`] requests, [`secrets`], and their [`log_lines`], of which
-//! `failure_file` keeps the failures over a restart.
+//! The submodules provide services to guests: [`outgoing`] requests, [`secrets`] and [`log_lines`].
+//! `failure_file` persists the failure lines across restarts.
 
 pub(crate) mod failure_file;
 pub mod log_lines;
@@ -16,56 +16,55 @@ use std::time::Duration;
 
 use shardloom_host as host;
 use shardloom_host::{
-    Clock, HandlerInstance, Host, LoadError, Place, PreparedHandler, Recipients, Setting, ShardFunction,
-    SharedLog, SpanSink, Weigher,
+    Clock, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError, PreparedHandler, Recipients,
+    ShardFunction, SharedLog, SpanSink, Weigher,
 };
-use shardloom_objects::bounds::WriteBounds;
+use shardloom_objects::limits::WriteLimits;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{ComponentRole, PeerReply, PeerRequest, Trial};
+use shardloom_protocol::peer::{ComponentRole, ComponentTrial, PeerReply, PeerRequest};
 use shardloom_protocol::workload::WorkloadLimits;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, timeout_at};
 
-use self::log_lines::GuestLines;
-use self::outgoing::OutgoingRoom;
+use self::log_lines::GuestLog;
+use self::outgoing::OutgoingLimiter;
 use self::secrets::Secrets;
 use crate::cluster::ClusterClient;
 
-/// How long one peer has to send a component, before the next one is asked.
+/// Time allowed for one peer to send a component before the next peer is tried.
 const FETCH_FROM_PEER_MAX: Duration = Duration::from_secs(30);
-/// How long all peers together have, and the compilation after it.
+/// Total time allowed for fetching a component from peers and compiling it.
 const FETCH_MAX: Duration = Duration::from_secs(240);
 
-/// Why a component is not ready here.
+/// The reason why a component cannot be loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GuestError {
     /// Neither this node nor any live peer has it.
     #[error("component {0} was not found on any live node: upload it first")]
-    Nowhere(Digest),
-    /// The host does not take it.
+    NotFound(Digest),
+    /// The host rejects the component.
     #[error("component {component}: {reason}")]
-    Unfit {
-        /// The component.
+    Rejected {
         component: Digest,
-        /// The host's words.
+        /// The host's error message.
         reason: String,
     },
-    /// A secret of its workload cannot be opened.
+    /// One of the workload's secrets cannot be decrypted.
     #[error("{0}")]
     Secrets(String),
 }
 
-/// What is compiled and ready, by digest.
+/// Compiled components, by digest.
 #[derive(Debug)]
-struct Ready<T>(Mutex<HashMap<Digest, T>>);
+struct ComponentCache<T>(Mutex<HashMap<Digest, T>>);
 
-impl<T: Clone> Ready<T> {
-    fn find(&self, component: &Digest) -> Option<T> {
+impl<T: Clone> ComponentCache<T> {
+    fn get(&self, component: &Digest) -> Option<T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(component).cloned()
     }
 
-    fn keep(&self, component: Digest, ready: &T) {
+    fn insert(&self, component: Digest, ready: &T) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(component, ready.clone());
     }
 
@@ -74,69 +73,66 @@ impl<T: Clone> Ready<T> {
     }
 }
 
-/// The components that this node has, and what is made ready of them.
-pub struct Guests {
+/// The node's components and their compiled forms.
+pub struct GuestRuntime {
     host: Host,
     cluster: Arc<ClusterClient>,
-    handlers: Ready<PreparedHandler>,
-    shard_functions: Ready<ShardFunction>,
-    lines: Arc<GuestLines>,
-    outgoing: Arc<OutgoingRoom>,
+    handlers: ComponentCache<PreparedHandler>,
+    shard_functions: ComponentCache<ShardFunction>,
+    lines: Arc<GuestLog>,
+    outgoing: Arc<OutgoingLimiter>,
     secrets: Secrets,
-    /// One fetch or compilation of a component at a time, however many calls want it.
-    under_way: Gates<Digest>,
+    /// Ensures that each component is fetched or compiled by one task at a time, however many calls need it.
+    load_locks: KeyedMutex<Digest>,
 }
 
-impl Guests {
-    /// Guests of this host; what it lacks comes from the peers of `cluster`.
-    pub fn new(host: Host, cluster: Arc<ClusterClient>) -> Guests {
-        Guests {
+impl GuestRuntime {
+    /// Missing components are fetched from the peers of `cluster`.
+    pub fn new(host: Host, cluster: Arc<ClusterClient>) -> GuestRuntime {
+        GuestRuntime {
             host,
             secrets: Secrets::new(Arc::clone(&cluster)),
             cluster,
-            handlers: Ready(Mutex::default()),
-            shard_functions: Ready(Mutex::default()),
+            handlers: ComponentCache(Mutex::default()),
+            shard_functions: ComponentCache(Mutex::default()),
             lines: Arc::default(),
             outgoing: Arc::default(),
-            under_way: Gates::default(),
+            load_locks: KeyedMutex::default(),
         }
     }
 
-    /// The host, for uploads.
+    /// Returns the host, for uploads.
     pub fn host(&self) -> &Host {
         &self.host
     }
 
-    /// What they say.
-    pub fn lines(&self) -> &Arc<GuestLines> {
+    /// Returns the guests' log lines.
+    pub fn lines(&self) -> &Arc<GuestLog> {
         &self.lines
     }
 
-    /// How much they may send at once, all together.
-    pub fn outgoing(&self) -> &Arc<OutgoingRoom> {
+    /// Returns the limits on outgoing requests that all guests share.
+    pub fn outgoing(&self) -> &Arc<OutgoingLimiter> {
         &self.outgoing
     }
 
-    /// What they are told and nobody else.
     pub fn secrets(&self) -> &Secrets {
         &self.secrets
     }
 
-    /// A workload's component, ready to make instances of.
-    ///
-    /// # Errors
-    /// [`GuestError`], when no live node has it or it is none.
+    /// Returns a workload's component, ready to instantiate. Fails if no live node has it or it is not a
+    /// valid handler.
     pub async fn handler(&self, component: &Digest) -> Result<PreparedHandler, GuestError> {
-        match self.handlers.find(component) {
+        match self.handlers.get(component) {
             Some(ready) => Ok(ready),
-            // Boxed, since every call would carry the room for compiling.
+            // Boxed, or every call's future would be large enough for compiling.
             None => Box::pin(self.load_handler(component)).await,
         }
     }
 
     async fn load_handler(&self, component: &Digest) -> Result<PreparedHandler, GuestError> {
-        let _gate = self.under_way.enter(*component).await;
-        if let Some(ready) = self.handlers.find(component) {
+        let _lock = self.load_locks.lock(*component).await;
+        if let Some(ready) = self.handlers.get(component) {
             return Ok(ready);
         }
         let digest = host::Digest(component.0);
@@ -147,21 +143,18 @@ impl Guests {
             }
             result => result,
         };
-        let ready = ready.map_err(|error| unfit(component, &error))?;
-        self.handlers.keep(*component, &ready);
+        let ready = ready.map_err(|error| rejected(component, &error))?;
+        self.handlers.insert(*component, &ready);
         Ok(ready)
     }
 
-    /// A shard function, ready to be asked.
-    ///
-    /// # Errors
-    /// As [`Guests::handler`].
+    /// Loads a shard function.
     pub async fn shard_function(&self, component: &Digest) -> Result<ShardFunction, GuestError> {
-        if let Some(ready) = self.shard_functions.find(component) {
+        if let Some(ready) = self.shard_functions.get(component) {
             return Ok(ready);
         }
-        let _gate = self.under_way.enter(*component).await;
-        if let Some(ready) = self.shard_functions.find(component) {
+        let _lock = self.load_locks.lock(*component).await;
+        if let Some(ready) = self.shard_functions.get(component) {
             return Ok(ready);
         }
         let digest = host::Digest(component.0);
@@ -172,17 +165,14 @@ impl Guests {
             }
             result => result,
         };
-        let ready = ready.map_err(|error| unfit(component, &error))?;
-        self.shard_functions.keep(*component, &ready);
+        let ready = ready.map_err(|error| rejected(component, &error))?;
+        self.shard_functions.insert(*component, &ready);
         Ok(ready)
     }
 
-    /// A weigher, ready to run. It is not kept: it runs rarely, on one node.
-    ///
-    /// # Errors
-    /// As [`Guests::handler`].
+    /// Loads a weigher. It is not cached, since it runs rarely and on one node only.
     pub async fn weigher(&self, component: &Digest) -> Result<Weigher, GuestError> {
-        let _gate = self.under_way.enter(*component).await;
+        let _lock = self.load_locks.lock(*component).await;
         let digest = host::Digest(component.0);
         let ready = match self.host.weigher(&digest).await {
             Err(error) if is_missing(&error) => {
@@ -191,19 +181,16 @@ impl Guests {
             }
             result => result,
         };
-        ready.map_err(|error| unfit(component, &error))
+        ready.map_err(|error| rejected(component, &error))
     }
 
-    /// Has the component here, ready for its role.
-    ///
-    /// # Errors
-    /// As [`Guests::handler`].
-    pub async fn ready(&self, component: &Digest, role: ComponentRole) -> Result<(), GuestError> {
+    /// Fetches and compiles a component for the given role.
+    pub async fn prepare(&self, component: &Digest, role: ComponentRole) -> Result<(), GuestError> {
         match role {
             ComponentRole::Handler => self.handler(component).await.map(drop),
             ComponentRole::ShardFunction => {
                 let function = self.shard_function(component).await?;
-                // Leaves an instance that is warm for the first call; which shard it names does not matter.
+                // Warms up an instance for the first call. The result does not matter.
                 let _ = function.shard_of("", 1);
                 Ok(())
             }
@@ -211,26 +198,24 @@ impl Guests {
         }
     }
 
-    /// As [`Guests::ready`], and makes an instance of it, so that a deploy cannot fail at the first call.
-    ///
-    /// # Errors
-    /// As [`Guests::handler`].
-    pub async fn try_out(&self, trial: &Trial) -> Result<(), GuestError> {
+    /// Like [`GuestRuntime::prepare`], but also instantiates the component, so that a bad deploy fails before
+    /// the first call.
+    pub async fn try_instantiate(&self, trial: &ComponentTrial) -> Result<(), GuestError> {
         let component = &trial.component;
         match trial.role {
-            // A weigher gets a fresh instance at each run, within its own bounds.
+            // A weigher gets a fresh instance with its own limits on every run.
             ComponentRole::Weigher => self.weigher(component).await.map(drop),
             ComponentRole::ShardFunction => {
                 let function = self.shard_function(component).await?;
-                function.shard_of("", 1).map(drop).map_err(|error| unfit(component, &error))
+                function.shard_of("", 1).map(drop).map_err(|error| rejected(component, &error))
             }
             ComponentRole::Handler => {
                 let handler = self.handler(component).await?;
                 let view = self.cluster.view();
-                let secrets = view.secrets.of(&trial.workload);
-                let lacking = self.secrets.have(&trial.workload, &secrets).await;
-                lacking.map_err(|problem| GuestError::Secrets(problem.detail))?;
-                let place = Place {
+                let secrets = view.secrets.for_workload(&trial.workload);
+                let fetched = self.secrets.ensure_keys(&trial.workload, &secrets).await;
+                fetched.map_err(|problem| GuestError::Secrets(problem.detail))?;
+                let placement = InstanceInfo {
                     shard: ShardId(0),
                     shard_count: view.shard_count(),
                     epoch: Epoch(0),
@@ -239,70 +224,67 @@ impl Guests {
                     version: 0,
                 };
                 let limits = limits(&trial.limits);
-                let setting = Setting {
-                    log: SharedLog::new(self.lines.sink(&trial.workload, place.shard), &limits),
-                    place,
-                    config: Arc::new(self.secrets.over(trial.config.clone(), (&trial.workload, &secrets))),
+                let setting = InstanceContext {
+                    log: SharedLog::new(self.lines.sink(&trial.workload, placement.shard), &limits),
+                    info: placement,
+                    config: Arc::new(self.secrets.overlay(trial.config.clone(), (&trial.workload, &secrets))),
                     outgoing: None,
                     clock: Clock::default(),
                     recipients: Recipients::default(),
-                    others: None,
+                    gateway: None,
                     spans: SpanSink::default(),
                 };
                 HandlerInstance::instantiate(&handler, &limits, setting)
                     .await
                     .map(drop)
-                    .map_err(|error| unfit(component, &error))
+                    .map_err(|error| rejected(component, &error))
             }
         }
     }
 
-    /// A component's bytes, as they were uploaded.
-    ///
-    /// # Errors
-    /// As [`Guests::handler`].
+    /// Returns a component's bytes as they were uploaded.
     pub async fn bytes(&self, component: &Digest) -> Result<Vec<u8>, GuestError> {
         let digest = host::Digest(component.0);
         match self.host.component(&digest).await {
             Err(error) if is_missing(&error) => {
-                let _gate = self.under_way.enter(*component).await;
+                let _lock = self.load_locks.lock(*component).await;
                 self.fetch(component).await?;
                 self.host.component(&digest).await
             }
             found => found,
         }
-        .map_err(|error| unfit(component, &error))
+        .map_err(|error| rejected(component, &error))
     }
 
-    /// Lets go of what nothing deployed needs any more; it stays on disk.
-    pub fn forget_all_but(&self, keep: impl Fn(&Digest) -> bool) {
+    /// Evicts the compiled components for which `keep` returns false. They remain on disk.
+    pub fn retain(&self, keep: impl Fn(&Digest) -> bool) {
         self.handlers.retain(&keep);
         self.shard_functions.retain(&keep);
     }
 
-    /// Asks one live peer after the other for a component, and has the host check and keep it.
+    /// Requests a component from each live peer in turn, then has the host validate and store it.
     async fn fetch(&self, component: &Digest) -> Result<(), GuestError> {
         let deadline = Instant::now() + FETCH_MAX;
         let view = self.cluster.view();
         for peer in view.live_nodes().filter(|node| *node != view.this_node) {
             let Some(bytes) = self.fetch_from(peer, component, deadline).await else { continue };
-            if host::Digest::of(&bytes).0 != component.0 {
+            if host::Digest::compute(&bytes).0 != component.0 {
                 tracing::warn!(%component, %peer, "peer sent a component with the wrong digest");
                 continue;
             }
             return match timeout_at(deadline, self.host.admit_with_missing_imports(&bytes)).await {
                 Ok(Ok(_)) => Ok(()),
-                Ok(Err(error)) => Err(unfit(component, &error)),
-                Err(late) => Err(unfit(component, &late)),
+                Ok(Err(error)) => Err(rejected(component, &error)),
+                Err(elapsed) => Err(rejected(component, &elapsed)),
             };
         }
-        Err(GuestError::Nowhere(*component))
+        Err(GuestError::NotFound(*component))
     }
 
     async fn fetch_from(&self, peer: NodeId, component: &Digest, deadline: Instant) -> Option<bytes::Bytes> {
         let request = PeerRequest::Component(*component).encode().ok()?;
         let until = deadline.min(Instant::now() + FETCH_FROM_PEER_MAX);
-        let reply = self.cluster.request(peer, Class::Bulk, request, until).await;
+        let reply = self.cluster.request(peer, TrafficClass::Bulk, request, until).await;
         match reply.map(|bytes| PeerReply::decode(&bytes)) {
             Ok(Ok(PeerReply::Component(found))) => found,
             other => {
@@ -313,22 +295,22 @@ impl Guests {
     }
 }
 
-impl fmt::Debug for Guests {
+impl fmt::Debug for GuestRuntime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guests").field("host", &self.host).finish_non_exhaustive()
     }
 }
 
-/// Whether fetching the component anew can help.
+/// Returns whether fetching the component again can fix this error.
 fn is_missing(error: &LoadError) -> bool {
-    matches!(error, LoadError::Unknown(_) | LoadError::Damaged(_))
+    matches!(error, LoadError::Unknown(_) | LoadError::Corrupt(_))
 }
 
-fn unfit(component: &Digest, reason: &dyn std::error::Error) -> GuestError {
-    GuestError::Unfit { component: *component, reason: with_sources(reason) }
+fn rejected(component: &Digest, reason: &dyn std::error::Error) -> GuestError {
+    GuestError::Rejected { component: *component, reason: with_sources(reason) }
 }
 
-/// An error and what it came from, in one line.
+/// Formats an error and its chain of sources on one line.
 pub fn with_sources(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -340,38 +322,39 @@ pub fn with_sources(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// One gate per name: who enters waits until the one before has left.
+/// One async mutex per key.
 #[derive(Debug)]
-struct Gates<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
+struct KeyedMutex<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
 
-impl<K> Default for Gates<K> {
+impl<K> Default for KeyedMutex<K> {
     fn default() -> Self {
-        Gates(Mutex::default())
+        KeyedMutex(Mutex::default())
     }
 }
 
-impl<K: Hash + Eq> Gates<K> {
-    async fn enter(&self, name: K) -> tokio::sync::OwnedMutexGuard<()> {
-        let gate = {
-            let mut gates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // Gates that nobody holds or waits at have one owner left: this map.
-            gates.retain(|_, gate| Arc::strong_count(gate) > 1);
-            Arc::clone(gates.entry(name).or_default())
+impl<K: Hash + Eq> KeyedMutex<K> {
+    async fn lock(&self, key: K) -> tokio::sync::OwnedMutexGuard<()> {
+        let mutex = {
+            let mut mutexes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            // A mutex with no holder or waiter is only referenced by this map.
+            mutexes.retain(|_, mutex| Arc::strong_count(mutex) > 1);
+            Arc::clone(mutexes.entry(key).or_default())
         };
-        gate.lock_owned().await
+        mutex.lock_owned().await
     }
 }
 
-/// A workload's limits: the host's defaults, and where the manifest differs.
-pub fn limits(wanted: &WorkloadLimits) -> host::Limits {
+/// Returns a workload's limits: the host's defaults, overridden by the manifest.
+pub fn limits(overrides: &WorkloadLimits) -> host::Limits {
     let default = host::Limits::default();
-    let WriteBounds { key_bytes, value_bytes, changes, batch_bytes, state_bytes } = WriteBounds::of(wanted);
+    let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes } =
+        WriteLimits::from_workload(overrides);
     host::Limits {
-        deadline_ms: wanted.deadline_ms.unwrap_or(default.deadline_ms),
-        memory_bytes: wanted.memory_bytes.unwrap_or(default.memory_bytes),
-        table_elements: wanted.table_elements.unwrap_or(default.table_elements),
-        reply_bytes: wanted.reply_bytes.unwrap_or(default.reply_bytes),
-        log_bytes_per_s: wanted.log_bytes_per_s.unwrap_or(default.log_bytes_per_s),
+        deadline_ms: overrides.deadline_ms.unwrap_or(default.deadline_ms),
+        memory_bytes: overrides.memory_bytes.unwrap_or(default.memory_bytes),
+        table_elements: overrides.table_elements.unwrap_or(default.table_elements),
+        reply_bytes: overrides.reply_bytes.unwrap_or(default.reply_bytes),
+        log_bytes_per_s: overrides.log_bytes_per_s.unwrap_or(default.log_bytes_per_s),
         key_bytes,
         value_bytes,
         changes,

@@ -1,5 +1,6 @@
-//! The cluster's own threads. Guests compute on others: a node that has too much to do must still be heard,
-//! or its shards go to others that have as much. Which work runs where says [`shardloom_transport::Threads`].
+//! Dedicated threads for cluster coordination. Guests run on other threads, because an overloaded node must
+//! stay responsive to its peers, or its shards would move to equally busy nodes. See
+//! [`shardloom_transport::NodeThreads`] for which work runs where.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -7,7 +8,7 @@ use std::panic::resume_unwind;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-/// They end in the background when this is dropped.
+/// The runtime for cluster coordination. Shuts down in the background when dropped.
 pub(crate) struct ControlThreads(Option<Runtime>);
 
 impl ControlThreads {
@@ -17,10 +18,11 @@ impl ControlThreads {
         Ok(ControlThreads(Some(runtime)))
     }
 
-    /// Runs something there; what it spawns stays there. None if the threads have ended.
+    /// Runs a task on these threads, where anything that it spawns also stays. Returns `None` if they have
+    /// shut down.
     ///
     /// # Cancel safety
-    /// As [`run_on`].
+    /// Same as [`run_on`].
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
@@ -29,10 +31,10 @@ impl ControlThreads {
     }
 }
 
-/// Runs something on other threads than this one's. None if they have ended.
+/// Runs a task on another runtime. Returns `None` if that runtime has shut down.
 ///
 /// # Cancel safety
-/// Dropped, it is ended.
+/// Dropping the future aborts the task.
 pub(crate) async fn run_on<T: Send + 'static>(
     threads: &Handle,
     task: impl Future<Output = T> + Send + 'static,
@@ -46,7 +48,7 @@ pub(crate) async fn run_on<T: Send + 'static>(
 
 impl Drop for ControlThreads {
     fn drop(&mut self) {
-        // A runtime must not be waited for on another one's threads.
+        // Blocking on a runtime's shutdown is not allowed on another runtime's threads.
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
         }

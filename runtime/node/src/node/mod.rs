@@ -1,11 +1,12 @@
-//! One node as a whole: its start, its end, and what it does for nobody's request.
+//! The node's lifecycle: startup, shutdown and background tasks.
 //!
-//! - [`boot`] starts the cluster's part on its `control_threads`, then the server; [`discovery`] is `--find`.
-//! - [`chores`] runs all background work.
-//! - `peer_requests` hands what other nodes ask to the part that answers it.
+//! - [`boot`] starts the cluster layer on its `control_threads`, then the server. [`discovery`] implements
+//!   `--find`.
+//! - [`background_tasks`] runs all background tasks.
+//! - `peer_requests` dispatches requests from other nodes to their handlers.
 
+pub mod background_tasks;
 pub mod boot;
-pub mod chores;
 pub(crate) mod control_threads;
 pub mod discovery;
 pub(crate) mod peer_requests;

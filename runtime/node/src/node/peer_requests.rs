@@ -1,4 +1,4 @@
-//! What a node does for its peers.
+//! Handles requests from other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,49 +7,51 @@ use bytes::Bytes;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_host as host;
 use shardloom_protocol::call::{CALLER, Call};
+use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
-use shardloom_protocol::shown::{Shown, ShownCall};
+use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::Tunnel;
 use tokio::time::Instant;
 
 use crate::access::Identity;
-use crate::calls::errand::Errand;
-use crate::calls::router::{detours, stream_in};
+use crate::calls::call_kind::CallKind;
+use crate::calls::router::{relays, stream_in};
 use crate::objects::{inspect, live, messages, timers};
 use crate::operate::backup::{self, restore, restore_by_shard};
 use crate::operate::deploy::sample_keys;
-use crate::operate::state::{deletion, remove_rows, survey};
-use crate::operate::status::{fullness, serving};
+use crate::operate::state::{deletion, row_removal, usage};
+use crate::operate::status::{serving, state_limit};
 use crate::operate::weigh;
 use crate::server::NodeServer;
 
-/// The longest that a peer may have a node wait for the control log.
+/// Maximum time that a peer may ask this node to wait for the control log.
 const AWAIT_APPLIED_MAX: Duration = Duration::from_secs(10);
 
-/// Calls are anybody's, and one that is passed on by a node in its last seconds is answered.
+/// Returns whether a request is allowed from a removed node. Anyone may make calls, and a call that a node
+/// forwards in its last seconds should still be answered.
 fn is_call(request: &PeerRequest) -> bool {
-    matches!(request, PeerRequest::Call(_) | PeerRequest::ShownCall(_) | PeerRequest::Clock)
+    matches!(request, PeerRequest::Call(_) | PeerRequest::ClientCall(_) | PeerRequest::Clock)
 }
 
 impl NodeServer {
-    /// Answers one request of a peer whose name the transport has checked.
+    /// Handles one request from a peer that the transport has authenticated.
     ///
     /// # Cancel safety
-    /// A call that has started runs to its end even if the future is dropped; everything else just ends.
+    /// A call that has started runs to completion even if the future is dropped. Everything else is
+    /// cancelled.
     pub async fn handle_peer(&self, from: NodeId, bytes: Bytes) -> Bytes {
         let request = PeerRequest::decode(&bytes);
         let has_limit = request.as_ref().is_ok_and(|request| request.limit().is_some());
         let reply = match request {
             Ok(request) if !is_call(&request) && self.cluster.is_removed(from) => {
-                PeerReply::Refused(format!("node {from} was removed from the cluster"))
+                PeerReply::Rejected(format!("node {from} was removed from the cluster"))
             }
-            Ok(PeerRequest::Relay(relay)) => return Box::pin(detours::relay(&self.cluster, *relay)).await,
+            Ok(PeerRequest::Relay(relay)) => return Box::pin(relays::relay(&self.cluster, *relay)).await,
             Ok(request) => self.serve_peer(from, request).await,
             Err(error) => {
                 tracing::warn!(%from, %error, "failed to decode peer request");
-                PeerReply::Refused(error.to_string())
+                PeerReply::Rejected(error.to_string())
             }
         };
         reply.encode_with_clock(has_limit.then(|| self.router.start_guard.now())).unwrap_or_else(|error| {
@@ -58,51 +60,51 @@ impl NodeServer {
         })
     }
 
-    /// Serves a stream of bytes that a peer has opened: a call whose bodies are passed on as they come.
+    /// Serves a byte stream that a peer has opened for a call with streamed bodies.
     pub async fn handle_tunnel(&self, from: NodeId, tunnel: Tunnel) {
         let idle_max = Duration::from_millis(self.timings.body_idle_ms);
         let client = |request| self.client_call(from, request);
-        stream_in::answer(&self.router, client, tunnel, idle_max).await;
+        stream_in::handle_stream(&self.router, client, tunnel, idle_max).await;
     }
 
-    /// A call that another node passes on, with who its client is: a node that was removed is believed
-    /// nothing about that.
+    /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is ignored.
     fn client_call(&self, from: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
         let (call, by) = match request {
             PeerRequest::Call(call) | PeerRequest::Send(call) => {
                 let name = call.request.headers.iter().find(|(name, _)| name == CALLER);
                 let name = name.map(|(_, name)| name.clone());
-                (call, Identity::Vouched(name))
+                (call, Identity::PreAuthorized(name))
             }
-            PeerRequest::ShownCall(shown) | PeerRequest::ShownSend(shown) => {
-                let ShownCall { call, shown } = *shown;
-                (call, Identity::Client(shown))
+            PeerRequest::ClientCall(credentials) | PeerRequest::ClientSend(credentials) => {
+                let ClientCall { call, shown: credentials } = *credentials;
+                (call, Identity::Client(credentials))
             }
             _ => return None,
         };
-        let unknown = Identity::Client(Shown::Nothing);
-        let is_believed = by == unknown || !self.cluster.is_removed(from);
-        Some((call, if is_believed { by } else { unknown }))
+        let anonymous = Identity::Client(Credentials::Nothing);
+        let is_trusted = by == anonymous || !self.cluster.is_removed(from);
+        Some((call, if is_trusted { by } else { anonymous }))
     }
 
-    async fn answer_client(&self, from: NodeId, errand: Errand, request: PeerRequest) -> PeerReply {
+    async fn handle_client_call(&self, from: NodeId, kind: CallKind, request: PeerRequest) -> PeerReply {
         let Some((call, by)) = self.client_call(from, request) else {
-            return PeerReply::Refused("request is not a client call".into());
+            return PeerReply::Rejected("request is not a client call".into());
         };
-        PeerReply::Call(self.router.answer_peer(call, (errand, by), None).await)
+        PeerReply::Call(self.router.handle_forwarded(call, (kind, by), None).await)
     }
 
-    /// What is rare and large is boxed, since every call would carry the room for it.
+    /// Dispatches a request. Rare, large futures are boxed so that they do not enlarge the future of every
+    /// call.
     async fn serve_peer(&self, from: NodeId, request: PeerRequest) -> PeerReply {
         match request {
-            PeerRequest::Call(_) | PeerRequest::ShownCall(_) => {
-                self.answer_client(from, Errand::Call, request).await
+            PeerRequest::Call(_) | PeerRequest::ClientCall(_) => {
+                self.handle_client_call(from, CallKind::Call, request).await
             }
             PeerRequest::Component(component) => {
                 PeerReply::Component(Box::pin(self.component(component)).await)
             }
             PeerRequest::TryOut(trial) => {
-                let tried = Box::pin(self.guests.try_out(&trial)).await;
+                let tried = Box::pin(self.guests.try_instantiate(&trial)).await;
                 PeerReply::TriedOut(tried.map_err(|error| error.to_string()))
             }
             PeerRequest::AwaitApplied { index, wait_ms } => {
@@ -110,121 +112,133 @@ impl NodeServer {
                 let view = self.cluster.view_when(|view| view.applied >= index, Instant::now() + wait).await;
                 PeerReply::Applied(view.applied)
             }
-            PeerRequest::Serving => PeerReply::Serving(serving::own(self)),
+            PeerRequest::Serving => PeerReply::Serving(serving::local_shards(self)),
             PeerRequest::Loads => PeerReply::Loads(self.router.loads()),
-            PeerRequest::Weigh => Box::pin(weigh::run_here(self)).await,
-            PeerRequest::ReadShard(ask) => PeerReply::ReadShard(Box::pin(backup::read_here(self, ask)).await),
+            PeerRequest::Weigh => Box::pin(weigh::run_local(self)).await,
+            PeerRequest::ReadShard(params) => {
+                PeerReply::ReadShard(Box::pin(backup::read_local(self, params)).await)
+            }
             PeerRequest::LogEnds(shards) => {
                 let ends = self.cluster.log_ends(shards).await;
-                PeerReply::LogEnds(ends.map_err(TransferRefusal::Failed))
+                PeerReply::LogEnds(ends.map_err(TransferError::Failed))
             }
             PeerRequest::SampleShards { function, keys, shard_count } => {
-                let answers = sample_keys::own_answers(&self.guests, &function, keys, shard_count);
+                let answers = sample_keys::sample_local(&self.guests, &function, keys, shard_count);
                 PeerReply::SampledShards(Box::pin(answers).await)
             }
             PeerRequest::VersionCounts(name) => {
                 PeerReply::VersionCounts(self.router.version_counts.read(&name))
             }
             PeerRequest::StateSizes(name) => {
-                PeerReply::StateSizes(Box::pin(survey::own_sizes(self, &name)).await)
+                PeerReply::StateSizes(Box::pin(usage::local_sizes(self, &name)).await)
             }
             PeerRequest::FunctionAlarms => {
-                PeerReply::FunctionAlarms(self.router.failed_functions.raised(&self.cluster.view()))
+                PeerReply::FunctionAlarms(self.router.failed_functions.alarms(&self.cluster.view()))
             }
             PeerRequest::RestoreRows(rows) => {
-                PeerReply::RestoredRows(Box::pin(restore::rows_here(self, rows)).await)
+                PeerReply::RestoredRows(Box::pin(restore::write_rows_local(self, rows)).await)
             }
-            PeerRequest::Mend(mend) => {
-                let errand = Errand::Mend(Arc::new(mend.changes));
+            PeerRequest::EditObject(edit) => {
+                let kind = CallKind::EditRows(Arc::new(edit.changes));
                 PeerReply::Call(
-                    Box::pin(self.router.answer_peer(mend.call, (errand, Identity::Node(from)), None)).await,
+                    Box::pin(self.router.handle_forwarded(edit.call, (kind, Identity::Node(from)), None))
+                        .await,
                 )
             }
-            PeerRequest::Replace(mend) => {
-                let errand = Errand::Replace(Arc::new(mend.changes));
+            PeerRequest::Replace(edit) => {
+                let kind = CallKind::Replace(Arc::new(edit.changes));
                 PeerReply::Call(
-                    Box::pin(self.router.answer_peer(mend.call, (errand, Identity::Node(from)), None)).await,
+                    Box::pin(self.router.handle_forwarded(edit.call, (kind, Identity::Node(from)), None))
+                        .await,
                 )
             }
             PeerRequest::Erase(call) => PeerReply::Call(
-                Box::pin(self.router.answer_peer(call, (Errand::Erase, Identity::Node(from)), None)).await,
+                Box::pin(self.router.handle_forwarded(call, (CallKind::Erase, Identity::Node(from)), None))
+                    .await,
             ),
             PeerRequest::ForgetObjects(objects) => {
                 objects.iter().for_each(|object| self.router.records.forget(&object.workload, &object.key));
-                PeerReply::Noted
+                PeerReply::Ack
             }
             PeerRequest::Live(request) => Box::pin(live::peers::serve(self, from, *request)).await,
-            PeerRequest::Fullest => PeerReply::Fullest(fullness::own(self)),
-            PeerRequest::Relay(_) => PeerReply::Refused("unexpected relay request".into()),
+            PeerRequest::FullestShards => PeerReply::FullestShards(state_limit::local_fullest(self)),
+            PeerRequest::Relay(_) => PeerReply::Rejected("unexpected relay request".into()),
             PeerRequest::Timer(timer) => {
-                let errand = Errand::Timer(Arc::new(timer.turn));
+                let kind = CallKind::Timer(Arc::new(timer.turn));
                 PeerReply::Call(
-                    Box::pin(self.router.answer_peer(timer.call, (errand, Identity::Node(from)), None)).await,
+                    Box::pin(self.router.handle_forwarded(timer.call, (kind, Identity::Node(from)), None))
+                        .await,
                 )
             }
             PeerRequest::Message(message) => {
-                let errand = Errand::Message(Arc::new(message.turn));
+                let kind = CallKind::Message(Arc::new(message.turn));
                 PeerReply::Call(
-                    Box::pin(self.router.answer_peer(message.call, (errand, Identity::Node(from)), None))
+                    Box::pin(self.router.handle_forwarded(message.call, (kind, Identity::Node(from)), None))
                         .await,
                 )
             }
             PeerRequest::Deliver(delivery) => {
-                let errand = Errand::Deliver(Arc::new(delivery.delivery));
+                let kind = CallKind::Deliver(Arc::new(delivery.delivery));
                 PeerReply::Call(
-                    Box::pin(self.router.answer_peer(delivery.call, (errand, Identity::Node(from)), None))
+                    Box::pin(self.router.handle_forwarded(delivery.call, (kind, Identity::Node(from)), None))
                         .await,
                 )
             }
-            PeerRequest::Send(_) | PeerRequest::ShownSend(_) => {
-                Box::pin(self.answer_client(from, Errand::Send, request)).await
+            PeerRequest::Send(_) | PeerRequest::ClientSend(_) => {
+                Box::pin(self.handle_client_call(from, CallKind::Send, request)).await
             }
-            PeerRequest::Messages(ask) => {
-                PeerReply::Messages(Box::pin(messages::listing::own_messages(self, &ask)).await)
+            PeerRequest::Messages(params) => {
+                PeerReply::Messages(Box::pin(messages::listing::local_messages(self, &params)).await)
             }
-            PeerRequest::Sent(ask) => PeerReply::Sent(Box::pin(messages::sent::own_fate(self, &ask)).await),
-            PeerRequest::MessageTroubles => {
-                PeerReply::MessageTroubles(Box::pin(messages::troubles::own(self)).await)
+            PeerRequest::SentStatus(params) => {
+                PeerReply::SentStatus(Box::pin(messages::sent::local_status(self, &params)).await)
             }
-            PeerRequest::HeldMessages => PeerReply::HeldMessages(messages::troubles::own_held(self)),
-            PeerRequest::KeepKeys(keys) => {
-                PeerReply::KeptKeys(Box::pin(self.guests.secrets().keep(keys)).await)
+            PeerRequest::MessageAlerts => {
+                PeerReply::MessageAlerts(Box::pin(messages::warnings::local_reports(self)).await)
             }
-            PeerRequest::Keys(ids) => PeerReply::Keys(self.guests.secrets().keys().found(&ids)),
-            PeerRequest::KeyUse(used) => {
-                self.admission.bounds.hear(from, used, Instant::now().into_std());
-                PeerReply::Noted
+            PeerRequest::BlockedMessages => PeerReply::BlockedMessages(messages::warnings::local_stuck(self)),
+            PeerRequest::StoreKeys(keys) => {
+                PeerReply::StoredKeys(Box::pin(self.guests.secrets().store(keys)).await)
+            }
+            PeerRequest::Keys(ids) => PeerReply::Keys(self.guests.secrets().keys().get_many(&ids)),
+            PeerRequest::KeyUsage(used) => {
+                self.admission.limiter.apply_report(from, used, Instant::now().into_std());
+                PeerReply::Ack
             }
             PeerRequest::CallsInFlight(group) => {
-                PeerReply::CallsInFlight(self.admission.bounds.in_flight(group))
+                PeerReply::CallsInFlight(self.admission.limiter.in_flight(group))
             }
-            PeerRequest::Timers(ask) => {
-                PeerReply::Timers(Box::pin(timers::listing::own_timers(self, &ask)).await)
+            PeerRequest::Timers(params) => {
+                PeerReply::Timers(Box::pin(timers::listing::local_timers(self, &params)).await)
             }
-            PeerRequest::TimerTroubles => {
-                PeerReply::TimerTroubles(Box::pin(timers::troubles::own(self)).await)
+            PeerRequest::TimerAlerts => {
+                PeerReply::TimerAlerts(Box::pin(timers::warnings::local_status(self)).await)
             }
-            PeerRequest::Objects(ask) => PeerReply::Objects(Box::pin(inspect::own_objects(self, &ask)).await),
-            PeerRequest::ObjectRows(ask) => {
-                PeerReply::ObjectRows(Box::pin(inspect::own_rows(self, &ask)).await)
+            PeerRequest::Objects(params) => {
+                PeerReply::Objects(Box::pin(inspect::local_objects(self, &params)).await)
+            }
+            PeerRequest::ObjectRows(params) => {
+                PeerReply::ObjectRows(Box::pin(inspect::local_rows(self, &params)).await)
             }
             PeerRequest::Compiling(node) => {
-                self.cluster.compiles(node);
+                self.cluster.report_compiling(node);
                 PeerReply::Applied(self.cluster.view().applied)
             }
             PeerRequest::WallClock => PeerReply::WallClock(now_unix_ms()),
             PeerRequest::Clock => PeerReply::Clock(self.router.start_guard.now()),
             PeerRequest::Healing => PeerReply::Healing(self.cluster.healing().await),
-            PeerRequest::Plan(ask) => PeerReply::Plan(Box::pin(self.cluster.plan(ask)).await.map(Box::new)),
-            PeerRequest::Order(order) => PeerReply::Order(self.cluster.order(order).await),
+            PeerRequest::Plan(params) => {
+                PeerReply::Plan(Box::pin(self.cluster.plan(params)).await.map(Box::new))
+            }
+            PeerRequest::Order(order) => PeerReply::Order(self.cluster.execute_plan(order).await),
             PeerRequest::EraseState(name) => {
-                PeerReply::ErasedState(Box::pin(remove_rows::erase_here(self, &name)).await)
+                PeerReply::ErasedState(Box::pin(row_removal::erase_local(self, &name)).await)
             }
             PeerRequest::DeleteState { name, deleted } => {
-                PeerReply::DeletedState(Box::pin(deletion::remove_here(self, &name, deleted)).await)
+                PeerReply::DeletedState(Box::pin(deletion::remove_local(self, &name, deleted)).await)
             }
             PeerRequest::RestoreShard(step) => {
-                PeerReply::RestoreShard(Box::pin(restore_by_shard::restore_here(self, step)).await)
+                PeerReply::RestoreShard(Box::pin(restore_by_shard::restore_local(self, step)).await)
             }
         }
     }

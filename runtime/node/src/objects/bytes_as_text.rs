@@ -1,16 +1,15 @@
-//! Bytes as text that people can read and programs can turn back: printable characters stay, everything else
-//! is `\x` and two hexadecimal digits, and a backslash is two.
+//! Reversible escaping of bytes as readable text. Printable characters are unchanged, a backslash is doubled,
+//! and every other byte becomes `\x` and two hex digits.
 
 use std::fmt::Write as _;
 
 use crate::problem::{Code, Problem};
 
-/// The text of some bytes.
-pub(crate) fn escaped(bytes: &[u8]) -> String {
+pub(crate) fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     let hex = |text: &mut String, bytes: &[u8]| {
         for byte in bytes {
-            // To write to a string never fails.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "\\x{byte:02x}");
         }
     };
@@ -27,11 +26,8 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes of such a text.
-///
-/// # Errors
-/// `bad-request`: there is a backslash with something else behind it.
-pub(crate) fn unescaped(text: &str) -> Result<Vec<u8>, Problem> {
+/// Reverses [`escape`]. Fails on an invalid escape sequence.
+pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('\\') {
@@ -49,11 +45,11 @@ pub(crate) fn unescaped(text: &str) -> Result<Vec<u8>, Problem> {
                 after
             }
             (None, None) => {
-                let words = format!(
+                let message = format!(
                     "{text:?} has an invalid escape: a backslash must be doubled, or followed by x and two \
                      hex digits"
                 );
-                return Err(Problem::new(Code::BadRequest, words));
+                return Err(Problem::new(Code::BadRequest, message));
             }
         };
     }
@@ -66,20 +62,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_can_read_stays() {
-        assert_eq!(escaped("tea für zwei".as_bytes()), "tea für zwei");
-        assert_eq!(escaped(b"a\\b\0\n\xff"), "a\\\\b\\x00\\x0a\\xff");
+    fn keeps_printable_text() {
+        assert_eq!(escape("tea für zwei".as_bytes()), "tea für zwei");
+        assert_eq!(escape(b"a\\b\0\n\xff"), "a\\\\b\\x00\\x0a\\xff");
         for wrong in ["\\", "\\x1", "\\xzz", "\\n", "a\\x+1"] {
-            assert!(unescaped(wrong).is_err(), "{wrong:?}");
+            assert!(unescape(wrong).is_err(), "{wrong:?}");
         }
     }
 
     #[test]
-    fn all_bytes_come_back() {
+    fn round_trips_all_bytes() {
         for first in 0..=u8::MAX {
             for second in 0..=u8::MAX {
                 let bytes = [b'a', first, second, b'1', b'2'];
-                assert_eq!(unescaped(&escaped(&bytes)).unwrap(), bytes);
+                assert_eq!(unescape(&escape(&bytes)).unwrap(), bytes);
             }
         }
     }

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_control::Level;
+use shardloom_control::FormatLevel;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
 use crate::server::NodeServer;
 
 /// The format level that has [`PeerRequest::ForgetObjects`].
-const NOTICES_SINCE: Level = Level(10);
+const NOTICES_SINCE: FormatLevel = FormatLevel(10);
 /// Erasures within this interval share a request. Failed requests are retried after it.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A slow peer delays the next round by this long.
@@ -28,7 +28,7 @@ pub async fn run(server: &NodeServer) {
     loop {
         sleep(INTERVAL).await;
         let view = server.cluster.view();
-        if view.formats < NOTICES_SINCE {
+        if view.format_level < NOTICES_SINCE {
             continue;
         }
         let peers = view.members.keys().copied().filter(|node| *node != view.this_node);
@@ -51,8 +51,9 @@ async fn notify(server: &NodeServer, node: NodeId, cursor: &mut u64) {
             return;
         }
         let Ok(request) = PeerRequest::ForgetObjects(objects).encode() else { return };
-        let reply = server.cluster.request(node, Class::Control, request, Instant::now() + TIMEOUT).await;
-        if !matches!(reply.map(|bytes| PeerReply::decode(&bytes)), Ok(Ok(PeerReply::Noted))) {
+        let reply =
+            server.cluster.request(node, TrafficClass::Control, request, Instant::now() + TIMEOUT).await;
+        if !matches!(reply.map(|bytes| PeerReply::decode(&bytes)), Ok(Ok(PeerReply::Ack))) {
             tracing::debug!(%node, "a peer did not acknowledge erased objects");
             return;
         }

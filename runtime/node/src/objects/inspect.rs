@@ -1,5 +1,5 @@
-//! What the objects of a workload are and keep, read from the owners of its shards without holding up any
-//! call; and changes of one by hand, in its turn.
+//! Lists a workload's objects and reads their state from the shard owners without blocking calls. Also
+//! applies manual edits to an object, through its call queue.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -10,24 +10,24 @@ use bytes::Bytes;
 use futures::future::join_all;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::objects::{Erased, ListQuery, Mend, Mended, Objects, Row, RowChange, Rows, RowsQuery};
-use shardloom_control::Level;
+use shardloom_control::FormatLevel;
 use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::rows::ERASED_SINCE;
 use shardloom_objects::{extract, key_layout};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::objects::{ObjectRows, ObjectsAsk, ObjectsFound, RowChanges};
-use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferRefusal};
+use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsReply, ObjectsRequest, RowChanges};
+use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, ShardId};
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
-use super::bytes_as_text::{escaped, unescaped};
-use super::in_turn::by_hand;
-use crate::access::AllowedAct;
-use crate::calls::errand::Errand;
+use super::bytes_as_text::{escape, unescape};
+use super::internal_call::run_audited;
+use crate::access::AuthorizedAction;
+use crate::calls::call_kind::CallKind;
 use crate::calls::object_key;
 use crate::calls::router::find_workload::{self, check_not_restoring};
 use crate::cluster::builds;
@@ -38,51 +38,50 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::Workload;
 
-/// Objects of one page: few enough for one message.
+/// Maximum number of objects per page, small enough for one peer message.
 pub const OBJECTS_MAX: usize = 1_000;
-/// Objects of a page for which no number was given.
+/// Default number of objects per page.
 const OBJECTS_DEFAULT: usize = 100;
-/// Rows of one page.
+/// Maximum number of rows per page.
 const ROWS_MAX: usize = 1_000;
-/// Bytes of keys and values of one page, but for its last row.
+/// Maximum size of a page's keys and values, not counting its last row.
 const ROWS_BYTES: usize = 1 << 20;
-/// Rows that are changed at once: as many as a person looks through.
+/// Maximum number of rows per edit, which is about as many as an operator can review.
 const CHANGES_MAX: usize = 100;
-/// How long an owner may take to answer.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Time allowed for an owner to respond.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A page of the objects of a workload, over all shards.
-///
-/// # Errors
-/// There is no such workload, or it keeps no objects.
+/// Returns a page of a workload's objects across all shards. Fails if the workload does not exist or uses
+/// shard scope.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Objects, Problem> {
-    of_objects(server, name)?;
+    object_scoped_workload(server, name)?;
     let limit = query.limit.unwrap_or(OBJECTS_DEFAULT).clamp(1, OBJECTS_MAX);
-    let ask = ObjectsAsk { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
-    let (objects, unknown) = page(server, &ask).await;
+    let params =
+        ObjectsRequest { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
+    let (objects, unknown) = page(server, &params).await;
     check_not_restoring(&server.cluster.view(), name)?;
     let next = objects.last().filter(|_| objects.len() == limit).cloned();
     Ok(Objects { objects, next, unknown_shards: unknown.len() })
 }
 
-/// The first objects over all shards, and the shards of which nobody could tell.
-pub async fn page(server: &NodeServer, ask: &ObjectsAsk) -> (Vec<String>, BTreeSet<ShardId>) {
+/// Returns the first matching objects across all shards, and the shards for which no node responded.
+pub async fn page(server: &NodeServer, params: &ObjectsRequest) -> (Vec<String>, BTreeSet<ShardId>) {
     let view = server.cluster.view();
-    let told = join_all(view.live_nodes().map(|node| find(server, node, ask))).await;
-    let (mut objects, mut told_of) = (BTreeSet::new(), BTreeSet::new());
-    for found in told.into_iter().flatten() {
+    let responses = join_all(view.live_nodes().map(|node| list_on_node(server, node, params))).await;
+    let (mut objects, mut covered) = (BTreeSet::new(), BTreeSet::new());
+    for found in responses.into_iter().flatten() {
         objects.extend(found.objects);
-        told_of.extend(found.shards);
+        covered.extend(found.shards);
     }
-    let unknown = view.map.shards().filter(|shard| !told_of.contains(shard)).collect();
-    (objects.into_iter().take(ask.limit).collect(), unknown)
+    let unknown = view.map.shards().filter(|shard| !covered.contains(shard)).collect();
+    (objects.into_iter().take(params.limit).collect(), unknown)
 }
 
-async fn find(server: &NodeServer, node: NodeId, ask: &ObjectsAsk) -> Option<ObjectsFound> {
+async fn list_on_node(server: &NodeServer, node: NodeId, params: &ObjectsRequest) -> Option<ObjectsReply> {
     if node == server.cluster.view().this_node {
-        return own_objects(server, ask).await.ok();
+        return local_objects(server, params).await.ok();
     }
-    match told(server, node, PeerRequest::Objects(ask.clone())).await {
+    match request_peer(server, node, PeerRequest::Objects(params.clone())).await {
         Ok(PeerReply::Objects(Ok(found))) => Some(found),
         other => {
             tracing::warn!(%node, ?other, "failed to list objects on a peer");
@@ -91,143 +90,149 @@ async fn find(server: &NodeServer, node: NodeId, ask: &ObjectsAsk) -> Option<Obj
     }
 }
 
-/// What a node answers to a question about what workloads keep.
-///
-/// # Errors
-/// It does not answer; for people.
-pub async fn told(server: &NodeServer, node: NodeId, ask: PeerRequest) -> Result<PeerReply, String> {
-    let request = ask.encode().map_err(|error| error.to_string())?;
-    let deadline = Instant::now() + ANSWER_WAIT_MAX;
-    let reply = server.cluster.request(node, Class::Control, request, deadline).await;
+/// Sends a state inspection request to a node. Errors are human-readable messages.
+pub async fn request_peer(
+    server: &NodeServer,
+    node: NodeId,
+    params: PeerRequest,
+) -> Result<PeerReply, String> {
+    let request = params.encode().map_err(|error| error.to_string())?;
+    let deadline = Instant::now() + PEER_TIMEOUT;
+    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
     PeerReply::decode(&reply.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }
 
-/// The first objects on the shards that this node serves, in order, and which shards these are.
-///
-/// # Errors
-/// A state cannot be read; for people.
-pub async fn own_objects(server: &NodeServer, ask: &ObjectsAsk) -> Result<ObjectsFound, String> {
+/// Returns the first matching objects, in order, on the shards that this node serves, and the list of those
+/// shards. Errors are human-readable messages.
+pub async fn local_objects(server: &NodeServer, params: &ObjectsRequest) -> Result<ObjectsReply, String> {
     let view = server.cluster.view();
     let (mut states, mut shards, mut next) = (Vec::new(), Vec::new(), BinaryHeap::new());
     for shard in view.map.shards() {
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
-        let start = match &ask.after {
-            Some(after) if *after >= ask.prefix => object::after(after),
-            _ => object::from(&ask.prefix),
+        let start = match &params.after {
+            Some(after) if *after >= params.prefix => object::start_after(after),
+            _ => object::start_at(&params.prefix),
         };
-        if let Some(object) = first(&state, ask, &start).map_err(|error| error.to_string())? {
+        if let Some(object) = first_object(&state, params, &start).map_err(|error| error.to_string())? {
             next.push(Reverse((object, states.len())));
         }
         states.push(state);
         shards.push(shard);
-        // Each look may be at the disk.
+        // Each scan may hit the disk.
         tokio::task::yield_now().await;
     }
     let mut objects = Vec::new();
-    while let Some(Reverse((object, of))) = next.pop().filter(|_| objects.len() < ask.limit) {
-        let after = first(&states[of], ask, &object::after(&object));
+    while let Some(Reverse((object, state_index))) = next.pop().filter(|_| objects.len() < params.limit) {
+        let after = first_object(&states[state_index], params, &object::start_after(&object));
         if let Some(object) = after.map_err(|error| error.to_string())? {
-            next.push(Reverse((object, of)));
+            next.push(Reverse((object, state_index)));
         }
         objects.push(object);
         tokio::task::yield_now().await;
     }
-    Ok(ObjectsFound { objects, shards })
+    Ok(ObjectsReply { objects, shards })
 }
 
-/// The first object from there on that is asked for.
-fn first(state: &ShardState, ask: &ObjectsAsk, start: &Bytes) -> Result<Option<String>, StateError> {
-    let row = state.scan(&ask.workload, start, None, 1, 0)?.into_iter().next();
+/// Returns the first matching object at or after `start`.
+fn first_object(
+    state: &ShardState,
+    params: &ObjectsRequest,
+    start: &Bytes,
+) -> Result<Option<String>, StateError> {
+    let row = state.scan(&params.workload, start, None, 1, 0)?.into_iter().next();
     let object = row.and_then(|(row, _)| object::object_of(&row).map(str::to_owned));
-    Ok(object.filter(|object| object.starts_with(&ask.prefix)))
+    Ok(object.filter(|object| object.starts_with(&params.prefix)))
 }
 
-/// A page of what an object keeps: all that was acknowledged before it was asked for.
-///
-/// # Errors
-/// There is no such workload, it keeps no objects, or the shard is not served now.
+/// Returns a page of an object's rows, reflecting all writes acknowledged before the request. Fails if the
+/// workload does not exist or uses shard scope, or if the shard is not being served.
 pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<Rows, Problem> {
-    let workload = of_objects(server, name)?;
+    let workload = object_scoped_workload(server, name)?;
     object_key::check(&query.key)?;
     let view = server.cluster.view();
-    let shard = server.router.place(&view, &workload, &query.key).await?;
-    let after = query.after.as_deref().map(unescaped).transpose()?;
-    let ask = ObjectRows { workload: name.to_owned(), key: query.key, shard, after };
+    let shard = server.router.shard_for_key(&view, &workload, &query.key).await?;
+    let after = query.after.as_deref().map(unescape).transpose()?;
+    let params = ObjectRowsRequest { workload: name.to_owned(), key: query.key, shard, after };
     let found = match view.map.owner(shard) {
-        Some(owner) if owner == view.this_node => own_rows(server, &ask).await,
-        Some(owner) => match told(server, owner, PeerRequest::ObjectRows(ask)).await {
+        Some(owner) if owner == view.this_node => local_rows(server, &params).await,
+        Some(owner) => match request_peer(server, owner, PeerRequest::ObjectRows(params)).await {
             Ok(PeerReply::ObjectRows(found)) => found,
             other => {
                 tracing::warn!(%owner, ?other, "failed to fetch an object's state from its owner");
-                Err(TransferRefusal::NotServed)
+                Err(TransferError::NotServed)
             }
         },
-        None => Err(TransferRefusal::NotServed),
+        None => Err(TransferError::NotServed),
     };
-    let found = found.map_err(|refusal| {
-        let words = format!("cannot read the state on shard {shard} ({refusal:?}): try again");
-        Problem::new(Code::Resharding, words)
+    let found = found.map_err(|rejection| {
+        let message = format!("cannot read the state on shard {shard} ({rejection:?}): try again");
+        Problem::new(Code::Resharding, message)
     })?;
     check_not_restoring(&server.cluster.view(), name)?;
     let is_full = found.len() == ROWS_MAX
         || found.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() >= ROWS_BYTES;
-    let next = found.last().filter(|_| is_full).map(|row| escaped(&row.key));
-    Ok(Rows { rows: found.iter().map(shown).collect(), next })
+    let next = found.last().filter(|_| is_full).map(|row| escape(&row.key));
+    Ok(Rows { rows: found.iter().map(to_api_row).collect(), next })
 }
 
-/// The rows of an object, if this node owns its shard; by their keys within the object.
-///
-/// # Errors
-/// It does not serve the shard, or cannot read its state.
-pub async fn own_rows(server: &NodeServer, ask: &ObjectRows) -> Result<Vec<StateRow>, TransferRefusal> {
-    let permit = server.cluster.enter(ask.shard).map_err(|_| TransferRefusal::NotServed)?;
-    let state = server.cluster.state(ask.shard, permit.epoch()).ok_or(TransferRefusal::NotServed)?;
-    let workload = WorkloadState::new(Arc::clone(&state), Arc::from(&*ask.workload));
-    let object = ObjectState::new(Arc::new(workload), &ask.key);
-    let start = ask.after.as_ref().map_or_else(Bytes::new, |after| shardloom_objects::rows::after(after));
+/// Returns an object's rows, keyed relative to the object. Fails unless this node serves the shard.
+pub async fn local_rows(
+    server: &NodeServer,
+    params: &ObjectRowsRequest,
+) -> Result<Vec<StateRow>, TransferError> {
+    let permit = server.cluster.enter(params.shard).map_err(|_| TransferError::NotServed)?;
+    let state = server.cluster.state(params.shard, permit.epoch()).ok_or(TransferError::NotServed)?;
+    let workload = WorkloadState::new(Arc::clone(&state), Arc::from(&*params.workload));
+    let object = ObjectState::new(Arc::new(workload), &params.key);
+    let start =
+        params.after.as_ref().map_or_else(Bytes::new, |after| shardloom_objects::rows::next_key(after));
     let found = object.scan(&start, None, ROWS_MAX, ROWS_BYTES);
-    let found = found.map_err(|error| TransferRefusal::Failed(error.to_string()))?;
+    let found = found.map_err(|error| TransferError::Failed(error.to_string()))?;
     state.await_commit(state.last()).await?;
-    if !permit.may_answer() {
-        return Err(TransferRefusal::NotServed);
+    if !permit.may_reply() {
+        return Err(TransferError::NotServed);
     }
     Ok(found.into_iter().map(|(key, value)| StateRow { key, value }).collect())
 }
 
-/// Changes what an object keeps, in its turn: all or nothing.
-///
-/// # Errors
-/// As [`rows`]; or a change is over a limit, or is none.
-pub async fn mend(server: &NodeServer, by: &AllowedAct, name: &str, mend: Mend) -> Result<Mended, Problem> {
-    let workload = of_objects(server, name)?;
-    let version = server.router.version_for(&server.cluster.view(), &workload, &mend.key).await?;
-    let changes = checked(&version, &mend)?;
-    let (count, key) = (changes.len(), &mend.key);
-    let what = format!("change {count} row(s) of {key:?} in {name}");
-    let changed = by_hand(server, (by, what), (name, key), Errand::Mend(Arc::new(changes))).await?;
-    // An owner of an older build does not say.
+/// Edits an object's rows atomically, through its call queue. Fails like [`rows`], and if a change is invalid
+/// or exceeds a limit.
+pub async fn edit_rows(
+    server: &NodeServer,
+    by: &AuthorizedAction,
+    name: &str,
+    edit: Mend,
+) -> Result<Mended, Problem> {
+    let workload = object_scoped_workload(server, name)?;
+    let version = server.router.version_for(&server.cluster.view(), &workload, &edit.key).await?;
+    let changes = validate_changes(&version, &edit)?;
+    let (count, key) = (changes.len(), &edit.key);
+    let action = format!("change {count} row(s) of {key:?} in {name}");
+    let changed =
+        run_audited(server, (by, action), (name, key), CallKind::EditRows(Arc::new(changes))).await?;
+    // An owner on an older build does not report the count.
     Ok(Mended { changes: changed.parse().unwrap_or(count) })
 }
 
-/// Has an object keep these rows of a backup and no others, in its turn: all or nothing. Below format level
-/// 10 it skips messages and idempotency records, which the client sees in the number of changes.
+/// Replaces an object's rows with those from a backup, atomically and through its call queue. Below format
+/// level 10, messages and idempotency records are skipped, which the client can see from the number of
+/// changes.
 ///
-/// # Errors
-/// As [`rows`]; or they are too many, or no rows of the object.
+/// Fails like [`rows`], and if the rows are too many or do not belong to the object.
 pub async fn replace(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     (name, key): (&str, &str),
     mut rows: Vec<StateRow>,
 ) -> Result<Mended, Problem> {
-    of_objects(server, name)?;
-    has_level(server).await?;
-    if !rows.iter().all(|row| extract::may_have(key, &row.key, &row.value)) {
+    object_scoped_workload(server, name)?;
+    require_format_level(server).await?;
+    if !rows.iter().all(|row| extract::is_valid_row(key, &row.key, &row.value)) {
         return Err(Problem::new(Code::BadRequest, format!("some of these rows do not belong to {key:?}")));
     }
     if rows.iter().any(|row| extract::is_shared(&row.key))
-        && let Err(reason) = builds::reaches(&server.cluster, Level(extract::SHARED_SINCE)).await
+        && let Err(reason) = builds::wait_for_level(&server.cluster, FormatLevel(extract::SHARED_SINCE)).await
     {
         // An owner of an older build would store them as values.
         rows.retain(|row| !extract::is_shared(&row.key));
@@ -239,44 +244,46 @@ pub async fn replace(
             return Err(Problem::new(Code::Refused, detail));
         }
     }
-    let (changes, what) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
+    let (changes, action) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
     let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
-    by_hand(server, (by, what), (name, key), Errand::Replace(Arc::new(rows))).await?;
+    run_audited(server, (by, action), (name, key), CallKind::Replace(Arc::new(rows))).await?;
     Ok(Mended { changes })
 }
 
-/// Erases an object, in its turn. The audit does not keep what is to be forgotten: it names the key by its
-/// digest.
-///
-/// # Errors
-/// As [`rows`].
-pub async fn erase(server: &NodeServer, by: &AllowedAct, name: &str, key: &str) -> Result<Erased, Problem> {
-    of_objects(server, name)?;
-    has_level(server).await?;
-    let what =
+/// Erases an object, through its call queue. The audit log records only a digest of the key, so that it does
+/// not retain the erased data.
+pub async fn erase(
+    server: &NodeServer,
+    by: &AuthorizedAction,
+    name: &str,
+    key: &str,
+) -> Result<Erased, Problem> {
+    object_scoped_workload(server, name)?;
+    require_format_level(server).await?;
+    let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
-    let kept = by_hand(server, (by, what), (name, key), Errand::Erase).await?;
-    Ok(Erased { kept_anything: kept == "true" })
+    let had_state = run_audited(server, (by, action), (name, key), CallKind::Erase).await?;
+    Ok(Erased { kept_anything: had_state == "true" })
 }
 
-async fn has_level(server: &NodeServer) -> Result<(), Problem> {
-    let is_reached = builds::reaches(&server.cluster, Level(ERASED_SINCE)).await;
-    is_reached.map_err(|words| Problem::new(Code::Refused, words))
+async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {
+    let is_reached = builds::wait_for_level(&server.cluster, FormatLevel(ERASED_SINCE)).await;
+    is_reached.map_err(|message| Problem::new(Code::Refused, message))
 }
 
-/// The changes by their keys within the object.
-fn checked(workload: &Workload, mend: &Mend) -> Result<RowChanges, Problem> {
+/// Validates an edit and returns its changes, keyed relative to the object.
+fn validate_changes(workload: &Workload, edit: &Mend) -> Result<RowChanges, Problem> {
     let limits = guests::limits(&workload.spec.limits);
-    let bad = |words: String| Problem::new(Code::BadRequest, words);
-    if mend.changes.is_empty() || mend.changes.len() > CHANGES_MAX {
+    let bad = |message: String| Problem::new(Code::BadRequest, message);
+    if edit.changes.is_empty() || edit.changes.len() > CHANGES_MAX {
         return Err(bad(format!(
             "the request has {} changes; expected 1 to {CHANGES_MAX}",
-            mend.changes.len()
+            edit.changes.len()
         )));
     }
     let mut changes = RowChanges::new();
-    for RowChange { bucket, key, value } in &mend.changes {
-        let (bytes, value) = (unescaped(key)?, value.as_deref().map(unescaped).transpose()?);
+    for RowChange { bucket, key, value } in &edit.changes {
+        let (bytes, value) = (unescape(key)?, value.as_deref().map(unescape).transpose()?);
         let value_bytes = value.as_ref().map_or(0, Vec::len);
         if bytes.len() > limits.key_bytes as usize || value_bytes > limits.value_bytes as usize {
             let name = &workload.name;
@@ -284,29 +291,26 @@ fn checked(workload: &Workload, mend: &Mend) -> Result<RowChanges, Problem> {
                 "{key:?} or its value exceeds the key_bytes or value_bytes limit of {name}"
             )));
         }
-        let key = key_layout::joined(bucket.as_deref(), &bytes);
+        let key = key_layout::join(bucket.as_deref(), &bytes);
         let key = key.ok_or_else(|| bad("the bucket's name is too long".into()))?;
         changes.push((key, value.map(Bytes::from)));
     }
     Ok(changes)
 }
 
-/// The workload of that name, if each of its keys keeps a state of its own.
-///
-/// # Errors
-/// The workload does not exist, is being restored, or uses shard scope.
-pub fn of_objects(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
-    let workload = find_workload::workload(&server.cluster.view(), name)?;
+/// Returns the workload if it uses object scope. Also fails if it does not exist or is being restored.
+pub fn object_scoped_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
+    let workload = find_workload::lookup_workload(&server.cluster.view(), name)?;
     if workload.spec.state_scope == StateScope::Shard {
-        let words = format!(
+        let message = format!(
             "{name} uses shard scope, so it has no objects. To convert it, see `shardloom to-objects --help`"
         );
-        return Err(Problem::new(Code::Refused, words));
+        return Err(Problem::new(Code::Refused, message));
     }
     Ok(workload)
 }
 
-fn shown(row: &StateRow) -> Row {
+fn to_api_row(row: &StateRow) -> Row {
     let (bucket, key) = key_layout::split(&row.key).unwrap_or((None, &row.key));
-    Row { bucket: bucket.map(escaped), key: escaped(key), value: escaped(&row.value) }
+    Row { bucket: bucket.map(escape), key: escape(key), value: escape(&row.value) }
 }

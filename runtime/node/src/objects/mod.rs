@@ -1,13 +1,15 @@
-//! Drives `shardloom-objects` between calls. That crate decides; this part reads rows, waits and sends.
+//! Drives the `shardloom-objects` state machines between calls. That crate makes the decisions, while this
+//! module reads rows, waits and sends.
 //!
-//! - [`timers`] fire, [`messages`] are delivered, and [`live`] carries questions, feeds and sockets.
-//! - [`inspect`] shows and changes what an object keeps. [`paging`] lists over all shards.
+//! - [`timers`] fires timers, [`messages`] delivers messages, and [`live`] handles queries, feeds and
+//!   WebSockets.
+//! - [`inspect`] reads and edits an object's state. [`paging`] builds lists that span all shards.
 //! - [`erasure_notices`] makes the other nodes drop their records of an erased object.
 
 pub(crate) mod bytes_as_text;
 pub mod erasure_notices;
-mod in_turn;
 pub mod inspect;
+mod internal_call;
 pub mod live;
 pub mod messages;
 pub mod paging;

@@ -1,80 +1,78 @@
-//! Lists over all shards, page by page: each node tells the first rows of its shards, and whoever is asked
-//! puts them in order.
+//! Paginated lists that span all shards. Each node returns the first rows of its shards, and the node that
+//! received the request merges them in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 use shardloom_host::StateError;
-use shardloom_objects::rows::after;
-use shardloom_objects::waits::Circumstances;
+use shardloom_objects::rows::next_key;
+use shardloom_objects::waits::ShardConditions;
 use shardloom_sharding::ids::{NodeId, ShardId};
 
 use crate::cluster::state::ShardState;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Bytes of one page of a node, but for its last row.
+/// Maximum size of one node's page, not counting its last row.
 pub const PAGE_BYTES: usize = 1 << 20;
 
-/// A row of such a list.
-pub trait Row {
-    /// Its place in the list.
-    type Place: Ord + Clone;
+/// A row of a paginated list.
+pub trait PagedRow {
+    type SortKey: Ord + Clone;
 
-    /// Its place in the list.
-    fn place(&self) -> Self::Place;
+    fn sort_key(&self) -> Self::SortKey;
 
-    /// About how many bytes it has.
+    /// Returns the row's approximate size.
     fn bytes(&self) -> usize;
 }
 
-/// A page of a list.
 #[derive(Debug)]
-pub struct Page<T> {
-    /// Its rows in order, each with the node that has told of it.
+pub struct MergedPage<T> {
+    /// The rows in order, each with the node that returned it.
     pub rows: Vec<(NodeId, T)>,
-    /// Whether there may be more after them.
+    /// Whether more rows may follow.
     pub more: bool,
-    /// Shards of which nobody could tell.
+    /// Number of shards for which no node responded.
     pub unknown_shards: usize,
 }
 
-/// The first rows of all that nodes have told, each with the shards that it serves.
-pub fn merged<T: Row>(view: &View, told: Vec<(NodeId, Vec<T>, Vec<ShardId>)>, limit: usize) -> Page<T> {
-    let (mut rows, mut told_of) = (BTreeMap::new(), BTreeSet::new());
-    // What lies behind the end of a node's page may be missing between those of another.
-    let mut complete_until: Option<T::Place> = None;
-    for (node, part, shards) in told {
-        let is_page = part.len() >= limit || part.iter().map(Row::bytes).sum::<usize>() >= PAGE_BYTES;
-        if let Some(last) = part.last().filter(|_| is_page).map(Row::place) {
+/// Merges the nodes' pages. Each response holds a node, its rows and the shards that it serves.
+pub fn merge<T: PagedRow>(
+    view: &View,
+    responses: Vec<(NodeId, Vec<T>, Vec<ShardId>)>,
+    limit: usize,
+) -> MergedPage<T> {
+    let (mut rows, mut covered) = (BTreeMap::new(), BTreeSet::new());
+    // Beyond the end of any node's full page, rows from that node may be missing.
+    let mut complete_until: Option<T::SortKey> = None;
+    for (node, part, shards) in responses {
+        let is_full = part.len() >= limit || part.iter().map(PagedRow::bytes).sum::<usize>() >= PAGE_BYTES;
+        if let Some(last) = part.last().filter(|_| is_full).map(PagedRow::sort_key) {
             complete_until = Some(complete_until.map_or(last.clone(), |until| until.min(last)));
         }
-        told_of.extend(shards);
-        rows.extend(part.into_iter().map(|row| (row.place(), (node, row))));
+        covered.extend(shards);
+        rows.extend(part.into_iter().map(|row| (row.sort_key(), (node, row))));
     }
     if let Some(until) = &complete_until {
-        rows.retain(|place, _| place <= until);
+        rows.retain(|sort_key, _| sort_key <= until);
     }
     let more = rows.len() > limit || complete_until.is_some();
-    let unknown_shards = view.map.shards().filter(|shard| !told_of.contains(shard)).count();
-    Page { rows: rows.into_values().take(limit).collect(), more, unknown_shards }
+    let unknown_shards = view.map.shards().filter(|shard| !covered.contains(shard)).count();
+    MergedPage { rows: rows.into_values().take(limit).collect(), more, unknown_shards }
 }
 
-/// What holds for the rows of a workload that this node has told of.
-pub fn circumstances(server: &NodeServer, view: &View, workload: &str, node: NodeId) -> Circumstances {
+/// Returns the conditions that apply to a workload's rows on `node`.
+pub fn conditions(server: &NodeServer, view: &View, workload: &str, node: NodeId) -> ShardConditions {
     let (is_paused, is_full) = (view.paused.contains(workload), view.full.contains(&node));
-    Circumstances { is_paused, is_full, now: server.router.time.now() }
+    ShardConditions { is_paused, is_full, now: server.router.time.now() }
 }
 
 /// Reads one page of a shard's rows in `range`. `decode` returns `None` for rows that are not listed.
 ///
-/// The page is full as measured by [`Row::bytes`], or it reaches the end of the range. [`merged`] relies on
-/// this to tell whether more rows follow. A single scan is not enough, because it counts stored bytes.
-///
-/// # Errors
-/// The state cannot be read, or `decode` fails.
-pub fn shard_page<T: Row>(
+/// The page is full as measured by [`PagedRow::bytes`], or it reaches the end of the range. [`merge`] relies
+/// on this to tell whether more rows follow. A single scan is not enough, because it counts stored bytes.
+pub fn shard_page<T: PagedRow>(
     state: &ShardState,
     workload: &str,
     range: Range<Bytes>,
@@ -85,7 +83,7 @@ pub fn shard_page<T: Row>(
     while page.len() < limit && bytes < PAGE_BYTES {
         let stored = state.scan(workload, &start, Some(&range.end), limit, PAGE_BYTES)?;
         let Some((last, _)) = stored.last() else { break };
-        start = after(last);
+        start = next_key(last);
         for (key, value) in stored {
             if let Some(row) = decode(&key, value)? {
                 bytes += row.bytes();
@@ -96,12 +94,9 @@ pub fn shard_page<T: Row>(
     Ok(page)
 }
 
-/// The first rows on the shards that this node serves, and which shards these are. `first` gives those of one
-/// shard.
-///
-/// # Errors
-/// A state cannot be read; for people.
-pub async fn own<T: Row>(
+/// Returns the first rows on the shards that this node serves, and the list of those shards. `first` reads
+/// the first rows of one shard. Errors are human-readable messages.
+pub async fn local_page<T: PagedRow>(
     server: &NodeServer,
     limit: usize,
     first: impl Fn(&ShardState) -> Result<Vec<T>, StateError>,
@@ -111,12 +106,12 @@ pub async fn own<T: Row>(
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
         let rows = first(&state).map_err(|error| error.to_string())?;
-        found.extend(rows.into_iter().map(|row| (row.place(), row)));
+        found.extend(rows.into_iter().map(|row| (row.sort_key(), row)));
         while found.len() > limit {
             found.pop_last();
         }
         shards.push(shard);
-        // Each look may be at the disk.
+        // Each scan may hit the disk.
         tokio::task::yield_now().await;
     }
     let (mut bytes, mut rows) = (0, Vec::new());

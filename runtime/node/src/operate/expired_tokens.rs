@@ -1,5 +1,5 @@
-//! Has tokens end whose time is over: the leader revokes them, by the time that most voters tell. No node
-//! goes by a clock of its own, and none takes such a token once the revocation is in effect.
+//! Revokes expired tokens. The leader does this by cluster time, so no node relies on its own clock. No node
+//! accepts a token once its revocation is in effect.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use shardloom_control::ControlCommand;
 use shardloom_control::operations::EndToken;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::access::{Act, Identity, allow};
+use crate::access::{ClusterAction, Identity, check_access};
 use crate::server::NodeServer;
 
-/// How often the leader looks: a token is good for about so much longer than was said.
-const LOOKS_EVERY: Duration = Duration::from_secs(1);
+/// Interval between the leader's checks. A token can outlive its expiry by about this long.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Does so until the server finishes.
+/// Revokes expired tokens until the server stops.
 pub(crate) async fn revoke(server: &NodeServer) {
-    let mut ticks = interval(LOOKS_EVERY);
+    let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -23,14 +23,15 @@ pub(crate) async fn revoke(server: &NodeServer) {
         let Some(now) = server.router.time.now().filter(|_| view.leader == Some(view.this_node)) else {
             continue;
         };
-        let is_over = |ends: Option<u64>| ends.is_some_and(|ends| ends <= now);
-        for (name, token) in view.access.iter().filter(|(_, token)| is_over(token.limits.ends_at_unix_ms)) {
-            let by = allow(&Identity::Node(view.this_node), Act::EndToken, &view.access)
+        let is_expired = |ends: Option<u64>| ends.is_some_and(|ends| ends <= now);
+        for (name, token) in view.access.iter().filter(|(_, token)| is_expired(token.limits.ends_at_unix_ms))
+        {
+            let by = check_access(&Identity::Node(view.this_node), ClusterAction::ExpireToken, &view.access)
                 .expect("nodes may revoke expired tokens");
             let end = EndToken { name: name.to_owned(), since: token.since };
             match server.cluster.write_everywhere(&by, ControlCommand::EndToken(end)).await {
                 Ok(_) => tracing::info!(name, "revoked an expired token"),
-                // It is looked for again in a second, by whoever leads then.
+                // The current leader retries on the next tick.
                 Err(problem) => tracing::warn!(
                     name,
                     why = problem.detail,

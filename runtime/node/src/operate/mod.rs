@@ -1,13 +1,12 @@
-//! What operators have a cluster do, in steps that span nodes. The [admin API](crate::front::admin_api) calls
-//! it.
+//! Admin operations that span nodes, called by the [admin API](crate::front::admin_api).
 //!
-//! | topic | parts |
+//! | topic | modules |
 //! |---|---|
-//! | what runs | [`deploy`], [`versions`], [`undeploy`], [`secrets`], [`components`] |
-//! | what is kept | [`backup`] and restore, [`state`] and its deletion, [`operations`], [`repair`] |
-//! | where shards are | [`plans`], [`weigh`] |
+//! | workloads | [`deploy`], [`versions`], [`undeploy`], [`secrets`], [`components`] |
+//! | state | [`backup`] and restore, [`state`] and its deletion, [`operations`], [`repair`] |
+//! | shard placement | [`plans`], [`weigh`] |
 //! | tokens | `expired_tokens`, [`rescue_token`] |
-//! | how it all fares | [`status`] |
+//! | cluster health | [`status`] |
 
 pub mod backup;
 pub mod components;

@@ -8,25 +8,23 @@ use shardloom_control::operations::{AdminStep, FirstStep};
 use tokio::time::sleep;
 
 use super::state::deletion;
-use crate::access::{Act, AllowedAct, Identity, allow};
+use crate::access::{AuthorizedAction, ClusterAction, Identity, check_access};
 use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// How often the leader looks for backups that were not renewed.
+/// Interval between the leader's checks for backups that were not renewed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The entry that starts an operation for a client's command.
+/// Returns the control log entry that starts an operation for a client's command.
 pub fn begin(invocation: shardloom_api::operations::Invocation, first: FirstStep) -> ControlCommand {
     let shardloom_api::operations::Invocation { since, directory, options } = invocation;
     AdminStep::Begin { since, invocation: Invocation { directory, options }, first }.into()
 }
 
-/// Aborts an operation. Returns the number of restored rows that were removed.
-///
-/// # Errors
-/// The operation is not running, or some rows are left. Those rows are invisible.
-pub async fn abort(server: &NodeServer, by: &AllowedAct, id: u64) -> Result<u64, Problem> {
+/// Aborts an operation, and returns the number of restored rows that were removed. Fails if the operation is
+/// not running, or if some rows remain. Remaining rows are invisible.
+pub async fn abort(server: &NodeServer, by: &AuthorizedAction, id: u64) -> Result<u64, Problem> {
     let aborted = server.cluster.write_everywhere(by, AdminStep::Abort { operation: id }.into()).await?.index;
     let view = server.cluster.view();
     let mut rows = 0;
@@ -36,11 +34,11 @@ pub async fn abort(server: &NodeServer, by: &AllowedAct, id: u64) -> Result<u64,
     Ok(rows)
 }
 
-/// Warnings for the workloads that `to-objects` has taken out of service.
+/// Returns warnings for the workloads that `to-objects` has taken out of service.
 pub fn warnings(view: &View) -> impl Iterator<Item = String> {
     view.operations.running().filter_map(|operation| match &operation.kind {
         OperationKind::ToObjects(conversion) => {
-            Some(format!("{} is not accepting calls: {}", conversion.name, operation.locked()))
+            Some(format!("{} is not accepting calls: {}", conversion.name, operation.locked_error()))
         }
         _ => None,
     })
@@ -58,7 +56,7 @@ pub(crate) async fn expire_backups(server: &NodeServer) {
             if !matches!(operation.kind, OperationKind::Backup { until, .. } if until <= now) {
                 continue;
             }
-            let by = allow(&Identity::Node(view.this_node), Act::ExpireBackup, &view.access)
+            let by = check_access(&Identity::Node(view.this_node), ClusterAction::ExpireBackup, &view.access)
                 .expect("nodes may expire backups");
             let step = AdminStep::Expire { operation: operation.id };
             if let Err(error) = server.cluster.write(&by, step.into()).await {

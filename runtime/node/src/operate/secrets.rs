@@ -1,4 +1,4 @@
-//! Setting and removing secrets of workloads, and having their keys where they are needed.
+//! Sets and removes workload secrets, and distributes their encryption keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,65 +7,64 @@ use std::time::Duration;
 use futures::future::join_all;
 use shardloom_control::operations::ChangeSecrets;
 use shardloom_control::secrets::SECRET_NAME_BYTES_MAX;
-use shardloom_control::{ControlCommand, Level};
+use shardloom_control::{ControlCommand, FormatLevel};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_protocol::secret_keys::SecretKey;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::deploy::is_name;
-use crate::access::AllowedAct;
-use crate::guests::secrets::{ask, sealing};
+use super::deploy::is_valid_name;
+use crate::access::AuthorizedAction;
+use crate::guests::secrets::{encryption, request_peer};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// From this level of formats on there are secrets.
-const SINCE: Level = Level(8);
-/// How often a node looks whether it lacks keys, or keeps some that nothing needs, when nothing has changed.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// The pause between two looks: changes may come in quick succession.
-const LOOKS_APART: Duration = Duration::from_secs(1);
-/// How long a key stays that no secret needs: by then what it has sealed was written, or never will be.
-const UNNEEDED_MAX: Duration = Duration::from_secs(3600);
+/// First format level that supports secrets.
+const SINCE: FormatLevel = FormatLevel(8);
+/// Interval between checks for missing or unused keys while the view does not change.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Minimum delay between checks, because the view may change in bursts.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// How long an unused key is retained. By then, the secret that it encrypted has been written or never will
+/// be.
+const UNUSED_KEY_RETENTION: Duration = Duration::from_secs(3600);
 
-/// Sets secrets of a workload and removes others, all at once.
-///
-/// # Errors
-/// What does not fit, or that no majority can keep the keys. Nothing is changed then.
+/// Atomically sets and removes secrets of a workload. Fails without changing anything if the request is
+/// invalid or a majority cannot store the keys.
 pub async fn change(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     workload: &str,
     set: BTreeMap<String, String>,
     remove: BTreeSet<String>,
 ) -> Result<(), Problem> {
     check(workload, &set, &remove)?;
     let view = server.cluster.view();
-    if view.formats < SINCE {
-        let words = format!(
+    if view.format_level < SINCE {
+        let message = format!(
             "secrets require format {SINCE}, but the cluster is at {}: upgrade all nodes first",
-            view.formats
+            view.format_level
         );
-        return Err(Problem::new(Code::Refused, words));
+        return Err(Problem::new(Code::Refused, message));
     }
-    let failed = |words: String| Problem::new(Code::Internal, words);
+    let failed = |message: String| Problem::new(Code::Internal, message);
     let (mut keys, mut sealed) = (Vec::new(), BTreeMap::new());
     for (name, value) in set {
-        let key = sealing::draw()
+        let key = encryption::generate_key()
             .map_err(|error| failed(format!("failed to generate an encryption key: {error}")))?;
-        let value = sealing::seal(&key, (workload, &name), &value);
+        let value = encryption::encrypt(&key, (workload, &name), &value);
         sealed.insert(name, value.ok_or_else(|| failed("failed to encrypt the secret".into()))?);
         keys.push(key);
     }
     if !keys.is_empty() {
-        spread(server, keys).await?;
+        replicate_keys(server, keys).await?;
     }
     let change = ChangeSecrets { workload: workload.to_owned(), set: sealed, remove };
     server.cluster.write_everywhere(by, ControlCommand::ChangeSecrets(Box::new(change))).await.map(drop)
 }
 
 fn check(workload: &str, set: &BTreeMap<String, String>, remove: &BTreeSet<String>) -> Result<(), Problem> {
-    let bad = |words: String| Err(Problem::new(Code::BadRequest, words));
-    if !is_name(workload) {
+    let bad = |message: String| Err(Problem::new(Code::BadRequest, message));
+    if !is_valid_name(workload) {
         return bad(format!("invalid workload name {workload:?}"));
     }
     if set.is_empty() && remove.is_empty() {
@@ -74,10 +73,10 @@ fn check(workload: &str, set: &BTreeMap<String, String>, remove: &BTreeSet<Strin
     if let Some(name) = set.keys().find(|name| remove.contains(*name)) {
         return bad(format!("cannot both set and remove secret {name:?}"));
     }
-    let fits = |name: &String| {
+    let is_valid = |name: &String| {
         (1..=SECRET_NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(|c| c.is_control() || c == '=')
     };
-    match set.keys().find(|name| !fits(name)) {
+    match set.keys().find(|name| !is_valid(name)) {
         Some(name) => bad(format!(
             "invalid secret name {name:?}: use 1 to {SECRET_NAME_BYTES_MAX} bytes, with no `=` or control \
              characters"
@@ -86,36 +85,37 @@ fn check(workload: &str, set: &BTreeMap<String, String>, remove: &BTreeSet<Strin
     }
 }
 
-/// Has a majority of the members keep keys.
-async fn spread(server: &NodeServer, keys: Vec<SecretKey>) -> Result<(), Problem> {
+/// Stores the keys on a majority of the members.
+async fn replicate_keys(server: &NodeServer, keys: Vec<SecretKey>) -> Result<(), Problem> {
     let (view, secrets) = (server.cluster.view(), server.guests.secrets());
-    let failed = |words: String| Problem::new(Code::Internal, words);
+    let failed = |message: String| Problem::new(Code::Internal, message);
     secrets
-        .keep(keys.clone())
+        .store(keys.clone())
         .await
         .map_err(|reason| failed(format!("failed to store the encryption key: {reason}")))?;
     let others = view.live_nodes().filter(|node| *node != view.this_node);
-    let request = PeerRequest::KeepKeys(keys);
-    let replies = join_all(others.map(|node| ask(&server.cluster, node, &request))).await;
-    let kept = 1 + replies.iter().filter(|reply| matches!(reply, Some(PeerReply::KeptKeys(Ok(()))))).count();
+    let request = PeerRequest::StoreKeys(keys);
+    let replies = join_all(others.map(|node| request_peer(&server.cluster, node, &request))).await;
+    let kept =
+        1 + replies.iter().filter(|reply| matches!(reply, Some(PeerReply::StoredKeys(Ok(()))))).count();
     let (members, needed) = (view.members.len(), view.members.len() / 2 + 1);
     if kept < needed {
-        let words = format!(
+        let message = format!(
             "only {kept} of {members} nodes stored the secret's encryption key, but {needed} are required: \
              nothing was changed"
         );
-        return Err(Problem::new(Code::NotConfirmed, words));
+        return Err(Problem::new(Code::NotConfirmed, message));
     }
     Ok(())
 }
 
-/// Fetches keys that this node lacks, and forgets those that nothing needs.
-pub async fn follow(server: &NodeServer) {
+/// Fetches the keys that this node lacks and deletes unused ones, as the view changes.
+pub async fn sync_keys(server: &NodeServer) {
     let (secrets, mut changed) = (server.guests.secrets(), server.cluster.changed());
     let mut unneeded: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
         let view = server.cluster.view();
-        // Who has just come does not know yet what there is.
+        // A node that has just started may not know all the secrets yet.
         if view.lease_live {
             let needed: BTreeSet<u64> = view.secrets.all().map(|secret| secret.sealed.key).collect();
             let missing = secrets.missing(needed.iter().copied());
@@ -128,20 +128,20 @@ pub async fn follow(server: &NodeServer) {
             for id in &surplus {
                 unneeded.entry(*id).or_insert(now);
             }
-            let is_old = |since: &Instant| now.duration_since(*since) >= UNNEEDED_MAX;
-            let gone: BTreeSet<u64> =
+            let is_old = |since: &Instant| now.duration_since(*since) >= UNUSED_KEY_RETENTION;
+            let expired: BTreeSet<u64> =
                 unneeded.iter().filter(|(_, since)| is_old(since)).map(|(id, _)| *id).collect();
             let keys = Arc::clone(secrets.keys());
-            if !gone.is_empty()
-                && !matches!(tokio::task::spawn_blocking(move || keys.forget(&gone)).await, Ok(Ok(())))
+            if !expired.is_empty()
+                && !matches!(tokio::task::spawn_blocking(move || keys.remove(&expired)).await, Ok(Ok(())))
             {
                 tracing::warn!("failed to remove the encryption keys of deleted secrets from disk");
             }
         }
         drop(view);
-        if let Ok(Err(_)) = timeout(LOOK_EVERY, changed.changed()).await {
+        if let Ok(Err(_)) = timeout(CHECK_INTERVAL, changed.changed()).await {
             return;
         }
-        sleep(LOOKS_APART).await;
+        sleep(CHECK_INTERVAL_MIN).await;
     }
 }

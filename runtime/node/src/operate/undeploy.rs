@@ -1,71 +1,69 @@
-//! Taking a workload away, with its state or without.
+//! Undeploys a workload, and optionally deletes its state.
 
 use shardloom_control::operations::{AdminStep, DeleteState, RemoveWorkload};
-use shardloom_control::{ControlCommand, Level};
+use shardloom_control::{ControlCommand, FormatLevel};
 
-use super::deploy::is_name;
-use super::state::survey::survey;
-use super::state::{deletion, remove_rows};
-use crate::access::AllowedAct;
+use super::deploy::is_valid_name;
+use super::state::usage::collect_usage;
+use super::state::{deletion, row_removal};
+use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::server::workload_locks::Change;
+use crate::server::workload_locks::WorkloadChange;
 
-/// The level of formats from which on the control log says whose state is deleted.
-const DELETION_SINCE: Level = Level(3);
+/// First format level at which the control log records state deletions.
+const DELETION_SINCE: FormatLevel = FormatLevel(3);
 
-/// What becomes of the state of a workload that is taken away.
+/// What happens to the state of an undeployed workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Leaving {
-    /// It stays: whoever deploys the name again finds it.
+pub enum UndeployMode {
+    /// Keep the state for a later deploy under the same name.
     KeepState,
-    /// It goes, also where the workload was taken away before.
+    /// Delete the state, even if the workload was already undeployed.
     DeleteState {
         /// Reject the deletion if the workload has changed after this index.
         since: Option<u64>,
     },
 }
 
-/// Takes a workload away, on all nodes at one log index; says how many rows of state went with it.
-///
-/// # Errors
-/// `unknown-workload`, or that the control log cannot be written; where state is to go, that some of it is
-/// left.
+/// Undeploys a workload on all nodes at one log index, and returns the number of rows deleted. A deletion can
+/// fail with some rows remaining.
 pub async fn undeploy(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     name: String,
-    leaving: Leaving,
+    mode: UndeployMode,
 ) -> Result<u64, Problem> {
-    let _under_way = server.workload_locks.begin(Change::Removal, &name).await?;
-    match leaving {
-        Leaving::KeepState => {
+    let _lock = server.workload_locks.acquire(WorkloadChange::Removal, &name).await?;
+    match mode {
+        UndeployMode::KeepState => {
             server
                 .cluster
                 .write_everywhere(by, ControlCommand::RemoveWorkload(RemoveWorkload { name }))
                 .await?;
             Ok(0)
         }
-        Leaving::DeleteState { since } if server.cluster.view().formats >= DELETION_SINCE => {
+        UndeployMode::DeleteState { since } if server.cluster.view().format_level >= DELETION_SINCE => {
             delete_state(server, by, &name, since).await
         }
-        Leaving::DeleteState { .. } => undeploy_and_erase(server, by, name).await,
+        UndeployMode::DeleteState { .. } => undeploy_and_erase(server, by, name).await,
     }
 }
 
-/// One entry takes the state from everybody; then its rows are removed.
+/// Makes the state invisible with one control log entry, then removes its rows.
 async fn delete_state(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     name: &str,
     since: Option<u64>,
 ) -> Result<u64, Problem> {
     let view = server.cluster.view();
-    // Where the state was deleted before, this node may not have heard yet of what has come since: so that is
-    // no reason to write nothing.
-    let known =
-        view.workloads.contains_key(name) || view.left_by.contains_key(name) || view.erasures.last(name) > 0;
-    if !known && (!is_name(name) || survey(server, &view, name).await.kept.is_empty()) {
+    // An earlier deletion is no reason to skip the write, because this node may not have applied later
+    // entries yet.
+    let known = view.workloads.contains_key(name)
+        || view.undeployed_shard_functions.contains_key(name)
+        || view.erasures.last(name) > 0;
+    if !known && (!is_valid_name(name) || collect_usage(server, &view, name).await.with_state.is_empty()) {
         return Err(Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found")));
     }
     let deletion = DeleteState { name: name.to_owned() };
@@ -77,19 +75,23 @@ async fn delete_state(
     deletion::remove(server, name, deleted).await
 }
 
-/// While there may be members whose builds know of no deleted state: the workload goes, then its rows, which
-/// are there to see until the last is gone.
-async fn undeploy_and_erase(server: &NodeServer, by: &AllowedAct, name: String) -> Result<u64, Problem> {
+/// Fallback for clusters whose members may not support state deletion entries. Undeploys the workload and
+/// then removes its rows, which stay visible until they are removed.
+async fn undeploy_and_erase(
+    server: &NodeServer,
+    by: &AuthorizedAction,
+    name: String,
+) -> Result<u64, Problem> {
     let view = server.cluster.view();
     let deployed = view.workloads.contains_key(&name);
-    if deployed || !view.left_by.contains_key(&name) {
+    if deployed || !view.undeployed_shard_functions.contains_key(&name) {
         server
             .cluster
             .write_everywhere(by, ControlCommand::RemoveWorkload(RemoveWorkload { name: name.clone() }))
             .await?;
     }
-    let erased = remove_rows::erase(server, &name).await;
-    let refused = erased.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.note(by, (format!("delete the state of {name}"), None), refused).await;
+    let erased = row_removal::erase(server, &name).await;
+    let error_detail = erased.as_ref().err().map(|problem| problem.detail.clone());
+    server.cluster.record_audit(by, (format!("delete the state of {name}"), None), error_detail).await;
     erased
 }

@@ -1,90 +1,98 @@
-//! Which version of a workload runs: a canary becomes current, or an earlier version is current again. Both
-//! are one entry of the control log, and ask no node first, since each version was tried on all of them when
-//! it was deployed and they keep it.
+//! Promotes a canary, or rolls back to an earlier version. Each takes one control log entry and needs no
+//! confirmation from the nodes, because they validated every version when it was deployed and still store it.
 
 use std::sync::Arc;
 
 use shardloom_api::workloads::Difference;
 use shardloom_control::operations::ChangeVersion;
-use shardloom_control::{ControlCommand, Labels, Outcome, VersionChange, WorkloadVersion};
+use shardloom_control::{ControlCommand, ControlOutcome, Labels, VersionChange, WorkloadVersion};
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::deploy::activation;
 use super::deploy::differences::differences;
-use super::state::survey;
-use crate::access::AllowedAct;
+use super::state::usage;
+use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::server::workload_locks::Change;
+use crate::server::workload_locks::WorkloadChange;
 use crate::view::Workload;
 
-/// What runs after a change.
+/// Result of a promotion or rollback.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Changed {
-    /// The version that is current.
+pub struct VersionChangeOutcome {
+    /// The version that is now current.
     pub version: u64,
-    /// The one that was until then.
+    /// The previously current version.
     pub before: u64,
-    /// The canary that has ended. One that has become current is `version`.
+    /// The canary that was ended. A promoted canary is reported in `version` instead.
     pub canary: Option<u64>,
-    /// In what it differs from that.
+    /// Differences from the previously current version.
     pub differences: Vec<Difference>,
-    /// The control-log index from which on it is so.
+    /// Control log index at which the change took effect.
     pub since: u64,
 }
 
-/// Makes the canary current on all shards.
+/// Makes the canary the current version on all shards.
 ///
-/// # Errors
-/// `refused` where there is none; `deploy-conflict`; as [`activation::check`]. Nothing has changed then.
-pub async fn promote(server: &NodeServer, by: &AllowedAct, name: &str) -> Result<Changed, Problem> {
-    let _under_way = server.workload_locks.begin(Change::Promotion, name).await?;
-    let workload = deployed(server, name)?;
+/// Fails without changing anything: with `refused` if there is no canary, with `deploy-conflict`, or as
+/// [`activation::check`] does.
+pub async fn promote(
+    server: &NodeServer,
+    by: &AuthorizedAction,
+    name: &str,
+) -> Result<VersionChangeOutcome, Problem> {
+    let _lock = server.workload_locks.acquire(WorkloadChange::Promotion, name).await?;
+    let workload = find_workload(server, name)?;
     let target = workload.canary.as_ref().map(|canary| &canary.workload.spec);
-    let changed = change(server, by, &workload, VersionChange::Promote, target).await?;
-    Ok(Changed { canary: None, ..changed })
+    let changed = commit_change(server, by, &workload, VersionChange::Promote, target).await?;
+    Ok(VersionChangeOutcome { canary: None, ..changed })
 }
 
-/// Ends the canary; where there is none, makes an earlier version current again: this one, or the one before.
+/// Ends the canary. If there is none, rolls back to version `to`, or by default to the previous version.
 ///
-/// # Errors
-/// `refused` where that version is not kept; `deploy-conflict`; as [`activation::check`]. Nothing has changed
-/// then.
+/// Fails without changing anything: with `refused` if that version is not retained, with `deploy-conflict`,
+/// or as [`activation::check`] does.
 pub async fn roll_back(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     name: &str,
     to: Option<u64>,
-) -> Result<Changed, Problem> {
-    let _under_way = server.workload_locks.begin(Change::Rollback, name).await?;
-    let workload = deployed(server, name)?;
-    let target = target(&workload, to).filter(|_| workload.canary.is_none());
-    change(server, by, &workload, VersionChange::RollBack { to }, target.as_ref().map(|target| &target.spec))
-        .await
+) -> Result<VersionChangeOutcome, Problem> {
+    let _lock = server.workload_locks.acquire(WorkloadChange::Rollback, name).await?;
+    let workload = find_workload(server, name)?;
+    let target = rollback_target(&workload, to).filter(|_| workload.canary.is_none());
+    commit_change(
+        server,
+        by,
+        &workload,
+        VersionChange::RollBack { to },
+        target.as_ref().map(|target| &target.spec),
+    )
+    .await
 }
 
-/// The version that a rollback goes to; none if it is not kept.
-fn target(workload: &Workload, to: Option<u64>) -> Option<Arc<WorkloadVersion>> {
-    let find = |version: u64| workload.kept.iter().find(|kept| kept.version == version);
+/// Returns the version that a rollback would activate, if it is retained.
+fn rollback_target(workload: &Workload, to: Option<u64>) -> Option<Arc<WorkloadVersion>> {
+    let find = |version: u64| workload.retained.iter().find(|retained| retained.version == version);
     let to = to.or_else(|| find(workload.version)?.before)?;
     find(to).cloned()
 }
 
-fn deployed(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
+fn find_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
     let view = server.cluster.view();
     view.workloads.get(name).cloned().ok_or_else(|| Problem::unknown_workload(&view, name))
 }
 
 /// Commits `change`. `target` is the version that it activates; ending a canary activates none.
-async fn change(
+async fn commit_change(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     workload: &Workload,
     change: VersionChange,
     target: Option<&WorkloadSpec>,
-) -> Result<Changed, Problem> {
+) -> Result<VersionChangeOutcome, Problem> {
     let name = &workload.name;
-    // Labels are the workload's, and stay.
+    // Labels belong to the workload, so they do not change.
     let none = Labels::new();
     let differences =
         target.map_or_else(Vec::new, |target| differences((&workload.spec, &none), (target, &none)));
@@ -92,11 +100,11 @@ async fn change(
     let mut command = ControlCommand::ChangeVersion(change);
     if let Some(target) = target {
         activation::check(server, by, &server.cluster.view(), name, target, &none).await?;
-        command = survey::moving_keys(server, name, target, command).await?;
+        command = usage::guard_placement_change(server, name, target, command).await?;
     }
     let written = server.cluster.write_everywhere(by, command).await?;
     match written.outcome {
-        Outcome::Deployed { version } => Ok(Changed {
+        ControlOutcome::Deployed { version } => Ok(VersionChangeOutcome {
             version,
             before: workload.version,
             canary: workload.canary.as_ref().map(|canary| canary.workload.version),

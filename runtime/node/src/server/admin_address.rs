@@ -1,76 +1,79 @@
-//! Where people find the page, and the API for it: an address at which no workload ever answers, so that no
-//! page of a workload shares its origin.
+//! The address of the dashboard and its API. No workload is ever served there, so no workload's page shares
+//! its origin.
 //!
-//! There are three ways to it: a port of its own (`--admin`), a name on the port for clients that only this
-//! machine can mean, and a name of the operator's (`--admin-url`), as a proxy has it.
+//! It is reachable in three ways: on a dedicated port (`--admin`), under a loopback hostname on the client
+//! port, and under an operator-chosen name (`--admin-url`), such as a proxy's.
 
 use std::sync::OnceLock;
 
-/// A name that browsers look up nowhere: it is this machine.
-const OWN_NAME: &str = "shardloom.localhost";
+/// A hostname that browsers resolve to loopback without a DNS lookup.
+const LOOPBACK_HOST: &str = "shardloom.localhost";
 
-/// What a node knows of its address for people.
+/// The dashboard's URL and port.
 #[derive(Debug, Default)]
 pub struct AdminAddress {
-    /// Scheme, name and port, as `--admin-url` has them.
+    /// Scheme, hostname and port from `--admin-url`.
     pub url: OnceLock<String>,
-    /// The port that the node listens on for people; none where it could not be had.
+    /// The admin port. Unset if it could not be bound.
     pub port: OnceLock<u16>,
 }
 
-/// How a browser has come to the address for clients.
+/// The origin through which a browser reached the client port.
 #[derive(Debug, Clone, Copy)]
-pub struct Came<'a> {
-    /// The host that it has asked, with the port if it named one.
+pub struct RequestOrigin<'a> {
+    /// The requested host, including the port if one was given.
     pub authority: &'a str,
     /// `http` or `https`.
     pub scheme: &'static str,
-    /// Whether a proxy says that it has passed the request on.
-    pub by_proxy: bool,
+    /// Whether the request says that a proxy forwarded it.
+    pub is_proxied: bool,
 }
 
-/// Name and port; the port as it was written.
-fn divided(authority: &str) -> (&str, Option<&str>) {
+/// Splits an authority into its hostname and unparsed port.
+fn split_authority(authority: &str) -> (&str, Option<&str>) {
     match authority.rsplit_once(':') {
-        // The colons of an IPv6 address are between brackets.
+        // The colons of an IPv6 address are inside brackets.
         Some((name, port)) if !port.contains(']') => (name, Some(port)),
         _ => (authority, None),
     }
 }
 
 impl AdminAddress {
-    /// Whether a request to this host is for people, on whichever port it comes.
-    pub fn is_named(&self, authority: &str) -> bool {
-        let (name, _) = divided(authority);
-        let own = self.url.get().and_then(|url| url.split_once("://"));
-        name.trim_end_matches('.').eq_ignore_ascii_case(OWN_NAME)
-            || own.is_some_and(|(_, named)| named.eq_ignore_ascii_case(authority))
+    /// Returns whether a request for this authority is addressed to the dashboard, on whichever port it
+    /// arrives.
+    pub fn matches_authority(&self, authority: &str) -> bool {
+        let (name, _) = split_authority(authority);
+        let admin_url = self.url.get().and_then(|url| url.split_once("://"));
+        name.trim_end_matches('.').eq_ignore_ascii_case(LOOPBACK_HOST)
+            || admin_url.is_some_and(|(_, named)| named.eq_ignore_ascii_case(authority))
     }
 
-    /// Whether a workload would take the name from people.
-    pub fn has_name(&self, host: &str) -> bool {
-        let own = self.url.get().and_then(|url| url.split_once("://"));
-        let is_own = own.is_some_and(|(_, named)| divided(named).0.eq_ignore_ascii_case(host));
-        is_own || host.eq_ignore_ascii_case(OWN_NAME)
+    /// Returns whether `host` is one of the dashboard's hostnames, which workloads cannot use.
+    pub fn is_reserved_host(&self, host: &str) -> bool {
+        let admin_url = self.url.get().and_then(|url| url.split_once("://"));
+        let is_admin_host =
+            admin_url.is_some_and(|(_, named)| split_authority(named).0.eq_ignore_ascii_case(host));
+        is_admin_host || host.eq_ignore_ascii_case(LOOPBACK_HOST)
     }
 
-    /// Where a browser finds the page, if that can be told: scheme, name and port.
-    pub fn of_browser(&self, came: Came<'_>) -> Option<String> {
+    /// Returns the dashboard's base URL for a browser, if it can be determined.
+    pub fn url_for(&self, origin: RequestOrigin<'_>) -> Option<String> {
         if let Some(url) = self.url.get() {
             return Some(url.clone());
         }
-        // Nobody knows what that proxy passes on.
-        if came.by_proxy {
+        // There is no way to know which ports and hostnames the proxy forwards.
+        if origin.is_proxied {
             return None;
         }
-        let (name, port) = divided(came.authority);
-        let is_here = name.eq_ignore_ascii_case("localhost") || name == "127.0.0.1";
-        if is_here && came.scheme == "http" {
-            // One open port is enough then, as that of a container. A certificate would not know the name.
+        let (name, port) = split_authority(origin.authority);
+        let is_loopback = name.eq_ignore_ascii_case("localhost") || name == "127.0.0.1";
+        if is_loopback && origin.scheme == "http" {
+            // This needs only one open port, which suits containers. It is HTTP only, because a certificate
+            // would not cover the hostname.
             let port = port.map(|port| format!(":{port}")).unwrap_or_default();
-            return Some(format!("http://{OWN_NAME}{port}"));
+            return Some(format!("http://{LOOPBACK_HOST}{port}"));
         }
-        self.port.get().map(|port| format!("{}://{name}:{port}", came.scheme))
+        self.port.get().map(|port| format!("{}://{name}:{port}", origin.scheme))
     }
 }
 
@@ -89,14 +92,14 @@ mod tests {
         address
     }
 
-    fn led(address: &AdminAddress, scheme: &'static str, authority: &str) -> Option<String> {
-        address.of_browser(Came { authority, scheme, by_proxy: false })
+    fn redirect_url(address: &AdminAddress, scheme: &'static str, authority: &str) -> Option<String> {
+        address.url_for(RequestOrigin { authority, scheme, is_proxied: false })
     }
 
     #[test]
-    fn a_browser_is_led_by_the_host_that_it_has_asked() {
-        let own = address(None, Some(7081));
-        for (scheme, asked, led_to) in [
+    fn url_depends_on_requested_host() {
+        let with_port = address(None, Some(7081));
+        for (scheme, authority, expected) in [
             ("http", "localhost:7080", "http://shardloom.localhost:7080"),
             ("http", "127.0.0.1:9080", "http://shardloom.localhost:9080"),
             ("http", "localhost", "http://shardloom.localhost"),
@@ -106,21 +109,26 @@ mod tests {
             ("http", "[::1]:7080", "http://[::1]:7081"),
             ("http", "[::1]", "http://[::1]:7081"),
         ] {
-            assert_eq!(led(&own, scheme, asked).as_deref(), Some(led_to), "{asked}");
+            assert_eq!(redirect_url(&with_port, scheme, authority).as_deref(), Some(expected), "{authority}");
         }
-        let by_proxy = Came { authority: "shop.example", scheme: "http", by_proxy: true };
-        assert_eq!(own.of_browser(by_proxy), None);
-        assert_eq!(led(&address(None, None), "http", "10.0.0.1:7080"), None);
-        let told = address(Some("https://admin.example"), None);
-        assert_eq!(told.of_browser(by_proxy).as_deref(), Some("https://admin.example"));
+        let by_proxy = RequestOrigin { authority: "shop.example", scheme: "http", is_proxied: true };
+        assert_eq!(with_port.url_for(by_proxy), None);
+        assert_eq!(redirect_url(&address(None, None), "http", "10.0.0.1:7080"), None);
+        let with_url = address(Some("https://admin.example"), None);
+        assert_eq!(with_url.url_for(by_proxy).as_deref(), Some("https://admin.example"));
     }
 
     #[test]
-    fn its_names_are_no_workloads() {
-        let told = address(Some("https://shop.example:7081"), None);
-        assert!(told.is_named("shardloom.localhost:7080") && told.is_named("SHOP.example:7081"));
-        assert!(!told.is_named("shop.example") && !told.is_named("localhost:7080"));
-        assert!(told.has_name("shop.example") && told.has_name("shardloom.localhost"));
-        assert!(!told.has_name("pages.example"));
+    fn dashboard_hostnames_are_reserved() {
+        let with_url = address(Some("https://shop.example:7081"), None);
+        assert!(
+            with_url.matches_authority("shardloom.localhost:7080")
+                && with_url.matches_authority("SHOP.example:7081")
+        );
+        assert!(!with_url.matches_authority("shop.example") && !with_url.matches_authority("localhost:7080"));
+        assert!(
+            with_url.is_reserved_host("shop.example") && with_url.is_reserved_host("shardloom.localhost")
+        );
+        assert!(!with_url.is_reserved_host("pages.example"));
     }
 }

@@ -1,59 +1,65 @@
-//! Whoever looks at what an object keeps leaves a line in the audit.
+//! Rate-limits the audit entries that are written when an operator reads an object's state.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Objects that a token may look at in an hour with a line for each: more than a person does. A script that
-/// reads all objects must not push everything else out of the audit.
-const NAMED_MAX: u32 = 100;
-/// How long they count.
+/// Object reads per token and window that each get their own audit entry. This is more than a human needs,
+/// but stops a script that reads all objects from flushing the audit log.
+const DETAILED_MAX: u32 = 100;
+/// Period over which reads are counted.
 const WINDOW: Duration = Duration::from_secs(3_600);
-/// How often there is a line beyond that.
-const UNNAMED_EVERY: Duration = Duration::from_secs(60);
+/// Interval between summary entries once the limit is reached.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How much each token has looked at of late, through this node.
+/// Recent object reads through this node, by token.
 #[derive(Debug, Default)]
-pub struct AuditedReads(Mutex<BTreeMap<String, Look>>);
+pub struct AuditedReads(Mutex<BTreeMap<String, ReadWindow>>);
 
 #[derive(Debug, Clone, Copy)]
-struct Look {
+struct ReadWindow {
     since: Instant,
-    named: u32,
-    unnamed: Option<Instant>,
+    detailed: u32,
+    last_summary: Option<Instant>,
 }
 
-/// What the audit is to say of a look.
+/// The kind of audit entry to write for a read.
 #[derive(Debug, PartialEq, Eq)]
-enum Line {
-    Named,
-    Unnamed,
-    Nothing,
+enum ReadAuditKind {
+    Detailed,
+    Summary,
+    Skip,
 }
 
 impl AuditedReads {
-    /// What the audit is to say of a look at an object, if anything.
-    pub fn words(&self, by: &str, (name, key): (&str, &str)) -> Option<String> {
-        match self.line(by, Instant::now()) {
-            Line::Named => Some(format!("read {key:?} in {name}")),
-            Line::Unnamed => Some(format!("read more than {NAMED_MAX} objects, including some in {name}")),
-            Line::Nothing => None,
+    /// Counts a read of an object, and returns the audit message to write, if any.
+    pub fn message_for(&self, by: &str, (name, key): (&str, &str)) -> Option<String> {
+        match self.record(by, Instant::now()) {
+            ReadAuditKind::Detailed => Some(format!("read {key:?} in {name}")),
+            ReadAuditKind::Summary => {
+                Some(format!("read more than {DETAILED_MAX} objects, including some in {name}"))
+            }
+            ReadAuditKind::Skip => None,
         }
     }
 
-    fn line(&self, by: &str, now: Instant) -> Line {
-        let mut looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        looks.retain(|_, look| now.duration_since(look.since) < WINDOW);
-        let look = looks.entry(by.to_owned()).or_insert(Look { since: now, named: 0, unnamed: None });
-        if look.named < NAMED_MAX {
-            look.named += 1;
-            return Line::Named;
+    fn record(&self, by: &str, now: Instant) -> ReadAuditKind {
+        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        windows.retain(|_, window| now.duration_since(window.since) < WINDOW);
+        let window = windows.entry(by.to_owned()).or_insert(ReadWindow {
+            since: now,
+            detailed: 0,
+            last_summary: None,
+        });
+        if window.detailed < DETAILED_MAX {
+            window.detailed += 1;
+            return ReadAuditKind::Detailed;
         }
-        if look.unnamed.is_some_and(|last| now.duration_since(last) < UNNAMED_EVERY) {
-            return Line::Nothing;
+        if window.last_summary.is_some_and(|last| now.duration_since(last) < SUMMARY_INTERVAL) {
+            return ReadAuditKind::Skip;
         }
-        look.unnamed = Some(now);
-        Line::Unnamed
+        window.last_summary = Some(now);
+        ReadAuditKind::Summary
     }
 }
 
@@ -62,13 +68,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_that_looks_at_everything_fills_no_audit() {
-        let (looks, start) = (AuditedReads::default(), Instant::now());
-        let lines: Vec<Line> = (0..10_000).map(|_| looks.line("script", start)).collect();
-        let count = |line: Line| lines.iter().filter(|other| **other == line).count();
-        assert_eq!((count(Line::Named), count(Line::Unnamed)), (NAMED_MAX as usize, 1));
-        assert_eq!(looks.line("ada", start), Line::Named, "each token counts for itself");
-        assert_eq!(looks.line("script", start + UNNAMED_EVERY), Line::Unnamed);
-        assert_eq!(looks.line("script", start + WINDOW), Line::Named);
+    fn bulk_reads_do_not_flood_audit() {
+        let (windows, start) = (AuditedReads::default(), Instant::now());
+        let lines: Vec<ReadAuditKind> = (0..10_000).map(|_| windows.record("script", start)).collect();
+        let count = |line: ReadAuditKind| lines.iter().filter(|other| **other == line).count();
+        assert_eq!(
+            (count(ReadAuditKind::Detailed), count(ReadAuditKind::Summary)),
+            (DETAILED_MAX as usize, 1)
+        );
+        assert_eq!(windows.record("ada", start), ReadAuditKind::Detailed, "each token counts for itself");
+        assert_eq!(windows.record("script", start + SUMMARY_INTERVAL), ReadAuditKind::Summary);
+        assert_eq!(windows.record("script", start + WINDOW), ReadAuditKind::Detailed);
     }
 }

@@ -1,4 +1,4 @@
-//! The states of shards that this node is handing out.
+//! Shard snapshots that this node is serving to backups.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,25 +9,24 @@ use tokio::time::Instant;
 
 use crate::cluster::frozen::FrozenShard;
 
-/// The readings under way on this node, by their names.
+/// The reads in progress on this node, by transfer ID.
 #[derive(Default)]
-pub(crate) struct BackupReads(Mutex<BTreeMap<u64, Reading>>);
+pub(crate) struct BackupReads(Mutex<BTreeMap<u64, BackupRead>>);
 
-/// A shard's state on its way out.
-pub(crate) struct Reading {
-    /// The state.
+/// A shard snapshot that is being read for a backup.
+pub(crate) struct BackupRead {
     pub(crate) state: Arc<FrozenShard>,
-    /// What has left of it so far.
+    /// Encoder for the shard file, holding the state of the output so far.
     pub(crate) encoder: ShardFileEncoder,
-    /// The part that comes next, and where it begins.
+    /// Number and start key of the next part.
     pub(crate) next: (u32, Bytes),
-    /// When a part was last asked for.
-    pub(crate) heard: Instant,
+    /// When a part was last requested.
+    pub(crate) last_request: Instant,
 }
 
 impl BackupReads {
-    /// All of them; to be held briefly.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Reading>> {
+    /// Locks the table. Hold the guard only briefly.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, BackupRead>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,9 +1,9 @@
-//! When things happened that the control log tells of.
+//! Timestamps of control log events.
 //!
-//! The log has a time only for what the audit keeps. For everything else a node notes when it heard of it, in
-//! a file beside its logs: a line `INDEX AT AFTER` for each event, the times in milliseconds since 1970.
-//! `AFTER` is when the node last knew that it was up to date: one that was down hears late, and says then
-//! that it was no later than that. All of this is shown, and nothing is decided by it.
+//! The log has timestamps only for audited entries. For all others, a node records when it saw them, in a
+//! file next to its logs. Each event has a line `INDEX AT AFTER`, with times in Unix milliseconds. `AFTER` is
+//! the last time that the node knew it was up to date. A node that was down sees events late, and then
+//! reports `AT` only as an upper bound. These times are for display only.
 
 use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
@@ -14,131 +14,133 @@ use std::sync::{Mutex, PoisonError};
 use shardloom_api::calendar::now_unix_ms;
 
 use crate::cluster::ClusterClient;
-use crate::cluster::history::Dated;
+use crate::cluster::history::EntryTimeRange;
 
-/// Events whose moments are kept: four times as many as there are events to be told, since workloads and
-/// tokens are older.
-const MOMENTS_MAX: usize = 16_384;
-/// Events that are taken out of the ring at once.
-const EVENTS_AT_ONCE: usize = 64;
-/// What is known within so many milliseconds is told as a time, for people; elections take less.
-const UNSURE_MS_MAX: u64 = 10_000;
+/// Number of timestamps retained. This is four times the number of retained events, because workloads and
+/// tokens can be older than those.
+const RECORDS_MAX: usize = 16_384;
+/// Number of events read from the ring buffer at once.
+const EVENT_BATCH_SIZE: usize = 64;
+/// A time known to within this many milliseconds is displayed as exact. Elections take less.
+const UNCERTAINTY_MS_MAX: u64 = 10_000;
 
-/// What a node has noted of one event.
+/// The time at which this node saw an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Noted {
+struct EventRecord {
     index: u64,
     at: u64,
     after: u64,
 }
 
-/// The moments that a node has noted. Without a file it notes none.
+/// The event timestamps that this node has recorded. Records nothing until a file is opened.
 #[derive(Debug, Default)]
-pub struct EventTimes(Mutex<Book>);
+pub struct EventTimes(Mutex<EventTimesState>);
 
 #[derive(Debug, Default)]
-struct Book {
+struct EventTimesState {
     file: Option<PathBuf>,
-    noted: VecDeque<Noted>,
+    records: VecDeque<EventRecord>,
     /// When the node was last up to date.
-    heard: u64,
-    /// The newest that the file has, and how many lines that makes.
+    up_to_date_at: u64,
+    /// Index of the newest record in the file, and the file's line count.
     saved: (u64, usize),
 }
 
 impl EventTimes {
-    /// Goes on with what an earlier process has noted.
+    /// Loads the records that an earlier process saved.
     pub fn open(&self, file: PathBuf) {
         let text = fs::read_to_string(&file).unwrap_or_default();
-        let mut noted: VecDeque<Noted> = text.lines().filter_map(read).collect();
-        noted.drain(..noted.len().saturating_sub(MOMENTS_MAX));
-        let heard = noted.back().map_or(0, |last| last.at);
-        // A line that was broken off must not become one with the next: all are written anew.
+        let mut records: VecDeque<EventRecord> = text.lines().filter_map(parse_line).collect();
+        records.drain(..records.len().saturating_sub(RECORDS_MAX));
+        let up_to_date_at = records.back().map_or(0, |last| last.at);
+        // After a truncated last line, rewrite the whole file so that the next line is not appended to it.
         let lines = if text.ends_with('\n') { text.lines().count() } else { usize::MAX };
-        let saved = (noted.back().map_or(0, |last| last.index), lines);
-        *self.book() = Book { file: Some(file), noted, heard, saved };
+        let saved = (records.back().map_or(0, |last| last.index), lines);
+        *self.lock() = EventTimesState { file: Some(file), records, up_to_date_at, saved };
     }
 
-    /// Notes what has happened since the last look.
-    pub fn look(&self, cluster: &ClusterClient) {
-        let mut book = self.book();
-        if book.file.is_none() {
+    /// Records the events that occurred since the last poll.
+    pub fn poll(&self, cluster: &ClusterClient) {
+        let mut state = self.lock();
+        if state.file.is_none() {
             return;
         }
         let now = now_unix_ms();
         loop {
-            let last = book.noted.back().map_or(0, |last| last.index);
-            let events = cluster.events(last, EVENTS_AT_ONCE).events;
-            let after = book.heard;
-            book.noted.extend(events.iter().map(|(index, _)| Noted { index: *index, at: now, after }));
-            if events.len() < EVENTS_AT_ONCE {
+            let last = state.records.back().map_or(0, |last| last.index);
+            let events = cluster.events(last, EVENT_BATCH_SIZE).events;
+            let after = state.up_to_date_at;
+            state.records.extend(events.iter().map(|(index, _)| EventRecord {
+                index: *index,
+                at: now,
+                after,
+            }));
+            if events.len() < EVENT_BATCH_SIZE {
                 break;
             }
         }
-        let surplus = book.noted.len().saturating_sub(MOMENTS_MAX);
-        book.noted.drain(..surplus);
-        // Who has a lease has the newest of the log, or will have it at once.
+        let surplus = state.records.len().saturating_sub(RECORDS_MAX);
+        state.records.drain(..surplus);
+        // A node with a lease has the newest log entries, or is about to.
         if cluster.view().lease_live {
-            book.heard = now;
+            state.up_to_date_at = now;
         }
     }
 
-    /// Writes down what is new.
-    ///
-    /// # Errors
-    /// The file cannot be written; what is new is tried again with the next.
+    /// Writes new records to the file. After an error, the next call retries them.
     pub fn save(&self) -> io::Result<()> {
-        let mut book = self.book();
-        let Some(file) = book.file.clone() else { return Ok(()) };
-        let (newest, lines) = book.saved;
-        let first = book.noted.partition_point(|noted| noted.index <= newest);
-        let Some(last) = book.noted.back().filter(|last| last.index > newest).map(|last| last.index) else {
+        let mut state = self.lock();
+        let Some(file) = state.file.clone() else { return Ok(()) };
+        let (newest, lines) = state.saved;
+        let first = state.records.partition_point(|record| record.index <= newest);
+        let Some(last) = state.records.back().filter(|last| last.index > newest).map(|last| last.index)
+        else {
             return Ok(());
         };
-        let text = |from: usize| book.noted.range(from..).map(written).collect::<String>();
-        let added = book.noted.len() - first;
-        book.saved = if lines.saturating_add(added) <= 2 * MOMENTS_MAX {
+        let text = |from: usize| state.records.range(from..).map(format_line).collect::<String>();
+        let added = state.records.len() - first;
+        state.saved = if lines.saturating_add(added) <= 2 * RECORDS_MAX {
             OpenOptions::new().create(true).append(true).open(&file)?.write_all(text(first).as_bytes())?;
             (last, lines + added)
         } else {
             replace(&file, &text(0))?;
-            (last, book.noted.len())
+            (last, state.records.len())
         };
         Ok(())
     }
 
-    /// When an entry of the control log was written that the log dates like this, in milliseconds since 1970,
-    /// and whether that is only the latest that it can have been.
-    pub fn of(&self, index: u64, dated: Dated) -> Option<(u64, bool)> {
-        moment(dated, self.noted(index))
+    /// Returns the time of a control log entry in Unix milliseconds, and whether it is only an upper bound.
+    /// `dated` is the log's own information about that time.
+    pub fn time_of(&self, index: u64, dated: EntryTimeRange) -> Option<(u64, bool)> {
+        estimate_time(dated, self.find(index))
     }
 
-    fn noted(&self, index: u64) -> Option<Noted> {
-        let book = self.book();
-        let at = book.noted.binary_search_by_key(&index, |noted| noted.index).ok()?;
-        book.noted.get(at).copied()
+    fn find(&self, index: u64) -> Option<EventRecord> {
+        let state = self.lock();
+        let at = state.records.binary_search_by_key(&index, |record| record.index).ok()?;
+        state.records.get(at).copied()
     }
 
-    fn book(&self) -> std::sync::MutexGuard<'_, Book> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, EventTimesState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// When it was, and whether that is only the latest that it can have been.
-fn moment(dated: Dated, noted: Option<Noted>) -> Option<(u64, bool)> {
-    let at = [dated.at, noted.map(|noted| noted.at)].into_iter().flatten().min()?;
-    let after = [dated.after, noted.map(|noted| noted.after)].into_iter().flatten().max().unwrap_or(0);
+/// Returns the best estimate of the time, and whether it is only an upper bound.
+fn estimate_time(dated: EntryTimeRange, record: Option<EventRecord>) -> Option<(u64, bool)> {
+    let at = [dated.latest, record.map(|record| record.at)].into_iter().flatten().min()?;
+    let after = [dated.earliest, record.map(|record| record.after)].into_iter().flatten().max().unwrap_or(0);
     // The clocks of two nodes may differ.
-    Some((at, at.saturating_sub(after) > UNSURE_MS_MAX))
+    Some((at, at.saturating_sub(after) > UNCERTAINTY_MS_MAX))
 }
 
-fn read(line: &str) -> Option<Noted> {
+fn parse_line(line: &str) -> Option<EventRecord> {
     let mut numbers = line.split(' ').map(|number| number.parse::<u64>().ok());
-    let noted = Noted { index: numbers.next()??, at: numbers.next()??, after: numbers.next()?? };
-    numbers.next().is_none().then_some(noted)
+    let record = EventRecord { index: numbers.next()??, at: numbers.next()??, after: numbers.next()?? };
+    numbers.next().is_none().then_some(record)
 }
 
-fn written(Noted { index, at, after }: &Noted) -> String {
+fn format_line(EventRecord { index, at, after }: &EventRecord) -> String {
     format!("{index} {at} {after}\n")
 }
 
@@ -152,67 +154,70 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn noted(index: u64, at: u64, after: u64) -> Noted {
-        Noted { index, at, after }
+    fn record(index: u64, at: u64, after: u64) -> EventRecord {
+        EventRecord { index, at, after }
     }
 
     #[test]
-    fn what_the_log_dates_has_that_time_and_the_rest_the_time_when_it_was_heard_of() {
-        let dated = |after, at| Dated { after: Some(after), at: Some(at) };
-        assert_eq!(moment(dated(70_000, 70_000), Some(noted(1, 70_050, 0))), Some((70_000, false)));
-        assert_eq!(moment(Dated::default(), Some(noted(1, 70_050, 69_000))), Some((70_050, false)));
+    fn prefers_log_time_over_observed_time() {
+        let dated = |after, at| EntryTimeRange { earliest: Some(after), latest: Some(at) };
+        assert_eq!(estimate_time(dated(70_000, 70_000), Some(record(1, 70_050, 0))), Some((70_000, false)));
         assert_eq!(
-            moment(Dated::default(), Some(noted(1, 70_050, 1_000))),
+            estimate_time(EntryTimeRange::default(), Some(record(1, 70_050, 69_000))),
+            Some((70_050, false))
+        );
+        assert_eq!(
+            estimate_time(EntryTimeRange::default(), Some(record(1, 70_050, 1_000))),
             Some((70_050, true)),
             "it was down"
         );
         assert_eq!(
-            moment(dated(60_000, 65_000), Some(noted(1, 90_000, 0))),
+            estimate_time(dated(60_000, 65_000), Some(record(1, 90_000, 0))),
             Some((65_000, false)),
             "between"
         );
-        assert_eq!(moment(Dated { after: Some(1), at: None }, None), None);
+        assert_eq!(estimate_time(EntryTimeRange { earliest: Some(1), latest: None }, None), None);
     }
 
     #[test]
-    fn what_is_noted_outlives_the_process_and_a_line_that_was_broken_off() {
+    fn survives_restart_and_truncated_line() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("moments");
-        let note = |moments: &EventTimes, one| {
-            moments.book().noted.push_back(one);
-            moments.save().unwrap();
+        let append = |times: &EventTimes, entry| {
+            times.lock().records.push_back(entry);
+            times.save().unwrap();
         };
         let first = EventTimes::default();
         first.open(file.clone());
-        note(&first, noted(3, 50, 40));
-        note(&first, noted(7, 60, 55));
+        append(&first, record(3, 50, 40));
+        append(&first, record(7, 60, 55));
         OpenOptions::new().append(true).open(&file).unwrap().write_all(b"9 7").unwrap();
 
         let second = EventTimes::default();
         second.open(file.clone());
-        assert_eq!((second.noted(3), second.noted(9)), (Some(noted(3, 50, 40)), None));
-        note(&second, noted(11, 80, 60));
+        assert_eq!((second.find(3), second.find(9)), (Some(record(3, 50, 40)), None));
+        append(&second, record(11, 80, 60));
         assert_eq!(fs::read_to_string(file).unwrap(), "3 50 40\n7 60 55\n11 80 60\n");
     }
 
     #[test]
-    fn the_file_holds_so_many_and_no_more() {
+    fn file_size_is_limited() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("moments");
-        let moments = EventTimes::default();
-        moments.open(file.clone());
+        let times = EventTimes::default();
+        times.open(file.clone());
         for round in 0..5_u64 {
-            let mut book = moments.book();
-            book.noted.extend((1..=8_000).map(|number| noted(round * 8_000 + number, 1, 1)));
-            let surplus = book.noted.len().saturating_sub(MOMENTS_MAX);
-            book.noted.drain(..surplus);
-            drop(book);
-            moments.save().unwrap();
+            let mut state = times.lock();
+            state.records.extend((1..=8_000).map(|number| record(round * 8_000 + number, 1, 1)));
+            let surplus = state.records.len().saturating_sub(RECORDS_MAX);
+            state.records.drain(..surplus);
+            drop(state);
+            times.save().unwrap();
         }
         let lines = fs::read_to_string(&file).unwrap().lines().count();
-        assert!(lines <= 2 * MOMENTS_MAX, "{lines}");
-        let again = EventTimes::default();
-        again.open(file);
-        assert!(again.noted(40_000).is_some() && again.noted(1).is_none());
+        assert!(lines <= 2 * RECORDS_MAX, "{lines}");
+        let reopened = EventTimes::default();
+        reopened.open(file);
+        assert!(reopened.find(40_000).is_some() && reopened.find(1).is_none());
     }
 }

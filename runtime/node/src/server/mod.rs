@@ -1,14 +1,14 @@
-//! What the parts of a running node share: the [`NodeServer`], and the small books that it keeps for them.
+//! State shared by the parts of a running node: the [`NodeServer`] and its bookkeeping structures.
 
 pub mod admin_address;
 pub mod audited_reads;
 pub(crate) mod backup_reads;
-pub mod certificate_end;
+pub mod certificate_expiry;
 pub mod event_times;
-pub mod followed_objects;
 pub mod readiness_probes;
 pub mod record_times;
 pub mod shutdown;
+pub mod subscriptions;
 pub mod workload_locks;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,56 +23,55 @@ use tokio_util::task::TaskTracker;
 use self::admin_address::AdminAddress;
 use self::audited_reads::AuditedReads;
 use self::backup_reads::BackupReads;
-use self::certificate_end::CertificateEnd;
+use self::certificate_expiry::CertificateExpiry;
 use self::event_times::EventTimes;
-use self::followed_objects::Followed;
 use self::readiness_probes::ReadinessProbes;
 use self::shutdown::Shutdown;
+use self::subscriptions::FeedSubscribers;
 use self::workload_locks::WorkloadLocks;
 use crate::admission::Admission;
 use crate::calls::router::CallRouter;
 use crate::cluster::ClusterClient;
-use crate::cluster::clock_skew::Clocks;
+use crate::cluster::clock_skew::ClockSkewMonitor;
 use crate::config::HttpConfig;
 use crate::config::limits::{Limits, Timings};
-use crate::guests::Guests;
+use crate::guests::GuestRuntime;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 
-/// Uploads that a node takes at once: each is held in memory whole until it is admitted.
+/// Maximum number of concurrent uploads. Each is held entirely in memory until it is admitted.
 const UPLOADS_MAX: usize = 4;
 
-/// Clients that follow the events of a node at once: each is a connection, and is woken by every change.
+/// Maximum number of clients streaming cluster events. Each holds a connection and is woken by every change.
 const EVENT_STREAMS_MAX: usize = 64;
 
-/// How often to look whether all balancers know that the node is about to end.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Interval between checks of whether all load balancers have noticed the shutdown.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A node's server. It decides nothing about who owns what: the [`ClusterClient`] knows.
+/// A node's server. Shard ownership is tracked by the [`ClusterClient`], not here.
 ///
-/// Whoever makes one runs, each in a task of its own: [`NodeServer::serve`] for clients and
-/// [`chores::run`](crate::node::chores::run) for what must be done now and then; and passes what peers send
-/// to [`NodeServer::handle_peer`].
+/// The creator must run [`NodeServer::serve`] for clients and
+/// [`background_tasks::run`](crate::node::chores::run) for background work, each in its own task, and pass
+/// peer requests to [`NodeServer::handle_peer`].
 pub struct NodeServer {
-    /// The cluster.
     pub cluster: Arc<ClusterClient>,
-    /// The components.
-    pub guests: Arc<Guests>,
-    /// The way of a call.
+    /// Loaded components.
+    pub guests: Arc<GuestRuntime>,
+    /// Routes calls to their shards.
     pub router: CallRouter,
-    /// What its clients follow.
-    pub followed: Followed,
-    /// How clients are met; set before any is.
+    /// Feed subscriptions of this node's clients.
+    pub subscriptions: FeedSubscribers,
+    /// HTTP settings, set before the first client is accepted.
     pub http: OnceLock<HttpConfig>,
-    /// Who asks whether the node is ready.
+    /// Clients that probe the node's readiness.
     pub probes: ReadinessProbes,
-    /// Where people find the page.
+    /// The dashboard's address.
     pub admin: AdminAddress,
-    /// Whether a client's call is taken.
+    /// Admission control for client calls.
     pub admission: Admission,
-    /// Counts; the cluster's shells observe into it too.
+    /// Metrics, which the cluster layer also records into.
     pub metrics: Arc<Metrics>,
-    /// Sizes and counts that bound what the node holds at once.
+    /// Limits on the resources that the node uses at once.
     pub limits: Limits,
     /// Deadlines and intervals.
     pub timings: Timings,
@@ -82,16 +81,16 @@ pub struct NodeServer {
     pub(crate) backup_reads: BackupReads,
     pub(crate) event_times: EventTimes,
     pub(crate) audited_reads: AuditedReads,
-    pub(crate) clocks: Clocks,
-    pub(crate) certificate: Arc<CertificateEnd>,
+    pub(crate) clocks: ClockSkewMonitor,
+    pub(crate) certificate: Arc<CertificateExpiry>,
     pub(crate) shutdown: Shutdown,
     has_components: AtomicBool,
-    /// Changes of several steps, which go on where their clients have gone.
-    begun: TaskTracker,
+    /// Multi-step admin operations. They run to completion even if the client disconnects.
+    admin_tasks: TaskTracker,
 }
 
 impl NodeServer {
-    /// A server that nobody can reach yet.
+    /// Creates a server that is not listening yet.
     pub fn new(
         cluster: Arc<ClusterClient>,
         host: Host,
@@ -99,7 +98,7 @@ impl NodeServer {
         limits: Limits,
         timings: Timings,
     ) -> Arc<NodeServer> {
-        let guests = Arc::new(Guests::new(host, Arc::clone(&cluster)));
+        let guests = Arc::new(GuestRuntime::new(host, Arc::clone(&cluster)));
         let router = CallRouter::new(
             Arc::clone(&cluster),
             Arc::clone(&guests),
@@ -107,12 +106,12 @@ impl NodeServer {
             &limits,
             TaskTracker::new(),
         );
-        let admission = Admission::new(Arc::clone(&router.bounds));
+        let admission = Admission::new(Arc::clone(&router.limiter));
         Arc::new(NodeServer {
             cluster,
             guests,
             router,
-            followed: Followed::new(limits.followers_max),
+            subscriptions: FeedSubscribers::new(limits.followers_max),
             http: OnceLock::new(),
             probes: ReadinessProbes::default(),
             admin: AdminAddress::default(),
@@ -126,77 +125,74 @@ impl NodeServer {
             backup_reads: BackupReads::default(),
             event_times: EventTimes::default(),
             audited_reads: AuditedReads::default(),
-            clocks: Clocks::default(),
+            clocks: ClockSkewMonitor::default(),
             certificate: Arc::default(),
             shutdown: Shutdown::default(),
             has_components: AtomicBool::new(false),
-            begun: TaskTracker::new(),
+            admin_tasks: TaskTracker::new(),
         })
     }
 
-    /// Carries out all steps of a change, whether its client waits for the end or not: half of one is worse
-    /// than none.
-    ///
-    /// # Errors
-    /// As the steps.
-    pub(crate) async fn see_through<T: Send + 'static>(
+    /// Runs a multi-step change to completion even if its client disconnects, because a partial change is
+    /// worse than none.
+    pub(crate) async fn run_to_completion<T: Send + 'static>(
         &self,
         steps: impl Future<Output = Result<T, Problem>> + Send + 'static,
     ) -> Result<T, Problem> {
-        let ended = self.begun.spawn(steps).await;
-        ended.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
+        let joined = self.admin_tasks.spawn(steps).await;
+        joined.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
     }
 
-    /// Says from now on that the node is not ready, and asks clients to go elsewhere with each reply. It
-    /// still answers, so that a hand-over can go on meanwhile; [`NodeServer::finish`] comes next.
+    /// Marks the node as not ready, and asks clients to go elsewhere in every reply. The node keeps serving,
+    /// so handovers can proceed. Call [`NodeServer::finish`] next.
     pub fn begin_shutdown(&self) {
-        self.shutdown.leave.cancel();
+        self.shutdown.drain.cancel();
     }
 
-    /// Waits until all load balancers that ask for it know that the node is about to end, at most
-    /// `timings.drain_ms`. Until then they send requests here, on new connections, too.
-    pub async fn let_balancers_know(&self) {
+    /// Waits up to `timings.drain_ms` for all probing load balancers to notice the shutdown. Until they do,
+    /// they keep sending requests here, including on new connections.
+    pub async fn wait_for_load_balancers(&self) {
         let until = Instant::now() + Duration::from_millis(self.timings.drain_ms);
-        while Instant::now() < until && !self.probes.know(Instant::now()) {
-            tokio::time::sleep(LOOK_EVERY).await;
+        while Instant::now() < until && !self.probes.all_notified(Instant::now()) {
+            tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
         }
     }
 
-    /// Takes no new connection any more, closes idle ones, and lets [`NodeServer::serve`] end when the calls
-    /// under way have been answered. Waits for that, at most `wait_max`.
+    /// Stops accepting connections, closes idle ones, and waits up to `wait_max` for [`NodeServer::serve`] to
+    /// return, which it does once all calls in flight are answered.
     pub async fn finish(&self, wait_max: Duration) {
         self.begin_shutdown();
         self.shutdown.close.cancel();
         let _ = tokio::time::timeout(wait_max, self.shutdown.done.cancelled()).await;
     }
 
-    /// Whether [`NodeServer::begin_shutdown`] was called.
-    pub fn is_ending(&self) -> bool {
-        self.shutdown.leave.is_cancelled()
+    /// Returns whether [`NodeServer::begin_shutdown`] was called.
+    pub fn is_shutting_down(&self) -> bool {
+        self.shutdown.drain.is_cancelled()
     }
 
-    /// Whether what was deployed when the node came has been compiled, as far as it can be: after an upgrade
-    /// that takes a while.
+    /// Returns whether the node has compiled, as far as possible, the workloads that were deployed when it
+    /// started. This takes a while after an upgrade.
     pub fn has_components(&self) -> bool {
         self.has_components.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_components(&self) {
+    pub(crate) fn mark_components_ready(&self) {
         self.has_components.store(true, Ordering::Relaxed);
     }
 
-    /// How long a deploy or an upload may take, compilations on all nodes included.
+    /// Returns the timeout for a deploy or upload, including compilation on all nodes.
     pub(crate) fn deploy_deadline(&self) -> Duration {
         Duration::from_millis(self.timings.deploy_confirm_ms)
     }
 
-    /// Ends when [`NodeServer::begin_shutdown`] is called.
-    pub(crate) fn leaving(&self) -> &CancellationToken {
-        &self.shutdown.leave
+    /// Returns a token that is cancelled by [`NodeServer::begin_shutdown`].
+    pub(crate) fn drain_token(&self) -> &CancellationToken {
+        &self.shutdown.drain
     }
 
-    /// Ends when [`NodeServer::finish`] is called.
-    pub(crate) fn closing(&self) -> &CancellationToken {
+    /// Returns a token that is cancelled by [`NodeServer::finish`].
+    pub(crate) fn close_token(&self) -> &CancellationToken {
         &self.shutdown.close
     }
 }

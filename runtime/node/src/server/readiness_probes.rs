@@ -1,5 +1,5 @@
-//! Who asks whether the node is ready: load balancers, again and again. A node that is about to end serves on
-//! until each of them has heard of it, since they send requests until then.
+//! Tracks the load balancers that probe the node's readiness. A node that is shutting down keeps serving
+//! until each of them has noticed, because they send requests until then.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -7,71 +7,73 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often each has to hear it: HAProxy believes the third answer, and others fewer.
-const HEARD_ENOUGH: u32 = 3;
-/// Whoever has not asked for so many of its own pauses has gone.
-const PAUSES_MAX: u32 = 2;
+/// Number of not-ready responses that each prober must receive. HAProxy needs three, and others need fewer.
+const NOT_READY_THRESHOLD: u32 = 3;
+/// A prober is considered gone after this many of its own intervals without a probe.
+const INTERVALS_MAX: u32 = 2;
 /// The time within which a prober that has probed only once is expected to probe again. Load balancers are
 /// configured that way in `docs/operations/proxies.md`.
-const FIRST_PAUSE_MAX: Duration = Duration::from_secs(3);
-/// And for this long besides, since no clock is exact.
-const LATE_MAX: Duration = Duration::from_millis(500);
-/// Askers that are remembered. More are no balancers.
-const ASKERS_MAX: usize = 256;
+const FIRST_INTERVAL_MAX: Duration = Duration::from_secs(3);
+/// Extra allowance for timing jitter.
+const JITTER_MAX: Duration = Duration::from_millis(500);
+/// Maximum number of probers tracked. Any beyond this are not load balancers.
+const PROBERS_MAX: usize = 256;
 
-/// By address, and by what they call themselves: several may be on one machine.
-type Name = (Option<IpAddr>, String);
+/// A prober's address and self-reported name. Several probers may share a machine.
+type ProberId = (Option<IpAddr>, String);
 
 #[derive(Debug)]
-struct Asker {
+struct Prober {
     last: Instant,
-    /// The pause between its last two questions, where there were two.
-    pause: Option<Duration>,
-    /// How often it has heard that the node is about to end.
-    heard: u32,
+    /// Time between the last two probes, once there have been two.
+    interval: Option<Duration>,
+    /// Number of consecutive responses that reported the shutdown.
+    not_ready_count: u32,
 }
 
-/// Those who ask.
+/// The clients that probe this node's readiness.
 #[derive(Debug, Default)]
-pub struct ReadinessProbes(Mutex<HashMap<Name, Asker>>);
+pub struct ReadinessProbes(Mutex<HashMap<ProberId, Prober>>);
 
 impl ReadinessProbes {
-    /// Notes a question, and whether its answer is that the node is about to end.
-    pub fn asks(&self, name: Name, ends: bool, now: Instant) {
-        let mut askers = self.lock();
-        if askers.len() >= ASKERS_MAX && !askers.contains_key(&name) {
-            askers.retain(|_, asker| asker.is_there(now));
-            if askers.len() >= ASKERS_MAX {
+    /// Records a probe, and whether its response reports the shutdown.
+    pub fn record(&self, name: ProberId, is_shutting_down: bool, now: Instant) {
+        let mut probers = self.lock();
+        if probers.len() >= PROBERS_MAX && !probers.contains_key(&name) {
+            probers.retain(|_, prober| prober.is_active(now));
+            if probers.len() >= PROBERS_MAX {
                 return;
             }
         }
-        let asker = match askers.entry(name) {
-            Entry::Vacant(new) => new.insert(Asker { last: now, pause: None, heard: 0 }),
+        let prober = match probers.entry(name) {
+            Entry::Vacant(new) => new.insert(Prober { last: now, interval: None, not_ready_count: 0 }),
             Entry::Occupied(known) => {
-                let asker = known.into_mut();
-                asker.pause = Some(now.saturating_duration_since(asker.last));
-                asker.last = now;
-                asker
+                let prober = known.into_mut();
+                prober.interval = Some(now.saturating_duration_since(prober.last));
+                prober.last = now;
+                prober
             }
         };
-        asker.heard = if ends { asker.heard + 1 } else { 0 };
+        prober.not_ready_count = if is_shutting_down { prober.not_ready_count + 1 } else { 0 };
     }
 
-    /// Whether everybody who still asks has heard often enough that the node is about to end.
-    pub fn know(&self, now: Instant) -> bool {
-        self.lock().values().all(|asker| asker.heard >= HEARD_ENOUGH || !asker.is_there(now))
+    /// Returns whether every active prober has received enough not-ready responses.
+    pub fn all_notified(&self, now: Instant) -> bool {
+        self.lock()
+            .values()
+            .all(|prober| prober.not_ready_count >= NOT_READY_THRESHOLD || !prober.is_active(now))
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Name, Asker>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ProberId, Prober>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Asker {
-    /// Whether it may ask again.
-    fn is_there(&self, now: Instant) -> bool {
-        let next_within = self.pause.map_or(FIRST_PAUSE_MAX, |pause| pause * PAUSES_MAX);
-        now.saturating_duration_since(self.last) <= next_within + LATE_MAX
+impl Prober {
+    /// Returns whether the prober may still probe again.
+    fn is_active(&self, now: Instant) -> bool {
+        let next_within = self.interval.map_or(FIRST_INTERVAL_MAX, |interval| interval * INTERVALS_MAX);
+        now.saturating_duration_since(self.last) <= next_within + JITTER_MAX
     }
 }
 
@@ -80,33 +82,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_balancer_has_to_hear_it_three_times_and_whoever_has_gone_does_not() {
-        let (askers, begin) = (ReadinessProbes::default(), Instant::now());
+    fn active_probers_need_three_responses() {
+        let (probers, begin) = (ReadinessProbes::default(), Instant::now());
         let name = |name: &str| (None, name.to_owned());
         let at = |ms| begin + Duration::from_millis(ms);
-        assert!(askers.know(begin), "nobody has asked");
+        assert!(probers.all_notified(begin), "nobody has asked");
         for ms in [0, 2000, 4000] {
-            askers.asks(name("haproxy"), false, at(ms));
+            probers.record(name("haproxy"), false, at(ms));
         }
-        // Somebody who has waited for the node to come, and is content.
-        askers.asks(name("script"), false, at(3000));
-        askers.asks(name("script"), false, at(3050));
-        assert!(!askers.know(at(4100)));
+        // A script that polls until the node is up, and then stops.
+        probers.record(name("script"), false, at(3000));
+        probers.record(name("script"), false, at(3050));
+        assert!(!probers.all_notified(at(4100)));
         for (ms, enough) in [(6000, false), (8000, false), (10_000, true)] {
-            askers.asks(name("haproxy"), true, at(ms));
-            assert_eq!(askers.know(at(ms)), enough, "{ms}");
+            probers.record(name("haproxy"), true, at(ms));
+            assert_eq!(probers.all_notified(at(ms)), enough, "{ms}");
         }
-        askers.asks(name("another"), false, at(9000));
-        askers.asks(name("another"), false, at(10_000));
-        assert!(!askers.know(at(11_000)) && askers.know(at(13_000)), "one that stops asking is forgotten");
+        probers.record(name("another"), false, at(9000));
+        probers.record(name("another"), false, at(10_000));
+        assert!(
+            !probers.all_notified(at(11_000)) && probers.all_notified(at(13_000)),
+            "one that stops asking is forgotten"
+        );
     }
 
     #[test]
-    fn a_balancer_that_has_just_begun_to_ask_is_waited_for() {
-        let (askers, begin) = (ReadinessProbes::default(), Instant::now());
+    fn waits_for_new_prober() {
+        let (probers, begin) = (ReadinessProbes::default(), Instant::now());
         let at = |ms| begin + Duration::from_millis(ms);
-        askers.asks((None, "caddy".to_owned()), false, begin);
-        assert!(!askers.know(at(3000)), "it asks every three seconds");
-        assert!(askers.know(at(4000)), "somebody has looked once");
+        probers.record((None, "caddy".to_owned()), false, begin);
+        assert!(!probers.all_notified(at(3000)), "it asks every three seconds");
+        assert!(probers.all_notified(at(4000)), "somebody has looked once");
     }
 }

@@ -1,44 +1,44 @@
-//! Notes when things happen, and says it.
+//! Records event timestamps in the background, and looks them up.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_api::calendar;
-use shardloom_api::moment::Moment;
+use shardloom_api::entry_time::EntryTime;
 use tokio::time::timeout;
 
 use super::NodeServer;
 
-/// How often a node notes that it is up to date.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval at which a node records that it is up to date.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Notes events as they happen, until the server finishes.
-pub async fn keep(server: Arc<NodeServer>) {
-    let closing = server.closing().clone();
-    let notes = async {
-        let (mut changed, mut fails) = (server.cluster.changed(), false);
+/// Records events as they happen, until the server stops.
+pub async fn run(server: Arc<NodeServer>) {
+    let closing = server.close_token().clone();
+    let record = async {
+        let (mut changed, mut was_failing) = (server.cluster.changed(), false);
         loop {
-            server.event_times.look(&server.cluster);
-            let book = server.clone();
-            let saved = tokio::task::spawn_blocking(move || book.event_times.save()).await;
+            server.event_times.poll(&server.cluster);
+            let task_server = server.clone();
+            let saved = tokio::task::spawn_blocking(move || task_server.event_times.save()).await;
             let failed = saved.ok().and_then(Result::err);
-            if let Some(error) = failed.as_ref().filter(|_| !fails) {
+            if let Some(error) = failed.as_ref().filter(|_| !was_failing) {
                 tracing::info!(%error, "cannot save event timestamps until disk space is available");
             }
-            fails = failed.is_some();
-            if let Ok(Err(_)) = timeout(LOOK_EVERY, changed.changed()).await {
+            was_failing = failed.is_some();
+            if let Ok(Err(_)) = timeout(POLL_INTERVAL, changed.changed()).await {
                 return;
             }
         }
     };
-    let _ = closing.run_until_cancelled(notes).await;
+    let _ = closing.run_until_cancelled(record).await;
 }
 
 impl NodeServer {
-    /// When an entry of the control log was written, as far as this node knows.
-    pub fn moment(&self, index: u64) -> Option<Moment> {
-        self.event_times.look(&self.cluster);
-        let (unix_ms, is_latest) = self.event_times.of(index, self.cluster.dated(index))?;
-        Some(Moment { unix_ms, text: calendar::utc(unix_ms), is_latest })
+    /// Returns when a control log entry was written, as far as this node knows.
+    pub fn entry_time(&self, index: u64) -> Option<EntryTime> {
+        self.event_times.poll(&self.cluster);
+        let (unix_ms, is_latest) = self.event_times.time_of(index, self.cluster.entry_time_range(index))?;
+        Some(EntryTime { unix_ms, text: calendar::format_utc(unix_ms), is_upper_bound: is_latest })
     }
 }

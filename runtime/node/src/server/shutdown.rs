@@ -1,16 +1,16 @@
-//! How a server comes to its end: step by step, and told apart.
+//! The stages of a server's shutdown.
 
 use tokio_util::sync::CancellationToken;
 
-/// The ways to an end.
+/// One signal for each shutdown stage.
 #[derive(Debug, Clone, Default)]
 pub struct Shutdown {
-    /// From now on, each reply asks its client to leave.
-    pub leave: CancellationToken,
-    /// From now on, nobody is accepted, and idle connections are closed.
+    /// Once cancelled, every reply asks its client to go elsewhere.
+    pub drain: CancellationToken,
+    /// Once cancelled, no connections are accepted, and idle ones are closed.
     pub close: CancellationToken,
-    /// The last connection has ended.
+    /// Cancelled when the last connection has closed.
     pub done: CancellationToken,
-    /// Whether another server goes on at the same port.
-    pub hands_on: bool,
+    /// Whether another server takes over the same port.
+    pub has_successor: bool,
 }

@@ -1,4 +1,4 @@
-//! Which workloads are being changed through this node: each in one way at a time.
+//! Per-workload locks, which allow one change at a time to each workload through this node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,65 +10,66 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::problem::{Code, Problem};
 
-/// How long a change waits for another one to end: a second longer than a client that has gone counts as
-/// there.
-const ENDS_WITHIN: Duration = Duration::from_secs(2);
+/// How long a change waits for the lock. This is one second longer than it takes to detect a disconnected
+/// client.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What is done to a workload.
+/// The kind of change that holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum WorkloadChange {
     Deploy,
     Promotion,
     Rollback,
     Removal,
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for WorkloadChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Change::Deploy => "a deploy",
-            Change::Promotion => "a promotion",
-            Change::Rollback => "a rollback",
-            Change::Removal => "an undeploy",
+            WorkloadChange::Deploy => "a deploy",
+            WorkloadChange::Promotion => "a promotion",
+            WorkloadChange::Rollback => "a rollback",
+            WorkloadChange::Removal => "an undeploy",
         })
     }
 }
 
-/// The names that are being changed through this node, and how.
+/// The workloads that are being changed through this node, with the kind of each change.
 #[derive(Debug, Default)]
 pub struct WorkloadLocks {
-    under_way: Mutex<BTreeMap<String, Change>>,
-    ended: Notify,
+    in_progress: Mutex<BTreeMap<String, WorkloadChange>>,
+    released: Notify,
 }
 
-/// One of them, until it is dropped.
-pub(crate) struct UnderWay<'a> {
-    changes: &'a WorkloadLocks,
+/// Releases a workload's lock when dropped.
+pub(crate) struct WorkloadLockGuard<'a> {
+    locks: &'a WorkloadLocks,
     name: String,
 }
 
 impl WorkloadLocks {
-    /// Begins a change, once another one of that name has ended: that of a client who is gone does within a
-    /// moment.
-    ///
-    /// # Errors
-    /// One goes on.
-    pub(crate) async fn begin(&self, change: Change, name: &str) -> Result<UnderWay<'_>, Problem> {
-        let until = Instant::now() + ENDS_WITHIN;
+    /// Locks a workload for a change. Waits briefly for the current holder, which releases the lock soon if
+    /// its client has disconnected. Fails if the lock is still held after that.
+    pub(crate) async fn acquire(
+        &self,
+        change: WorkloadChange,
+        name: &str,
+    ) -> Result<WorkloadLockGuard<'_>, Problem> {
+        let until = Instant::now() + LOCK_WAIT_MAX;
         loop {
-            let ended = self.ended.notified();
-            let refused = match self.try_begin(change, name) {
-                Err(refused) => refused,
-                begun => return begun,
+            let released = self.released.notified();
+            let conflict = match self.try_acquire(change, name) {
+                Err(conflict) => conflict,
+                acquired => return acquired,
             };
-            if timeout_at(until, ended).await.is_err() {
-                return Err(refused);
+            if timeout_at(until, released).await.is_err() {
+                return Err(conflict);
             }
         }
     }
 
-    fn try_begin(&self, change: Change, name: &str) -> Result<UnderWay<'_>, Problem> {
-        let mut changes = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
+    fn try_acquire(&self, change: WorkloadChange, name: &str) -> Result<WorkloadLockGuard<'_>, Problem> {
+        let mut changes = self.in_progress.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(other) = changes.get(name) {
             let detail = format!(
                 "another change to workload {name:?} is in progress ({other}): retry when it has finished"
@@ -76,14 +77,14 @@ impl WorkloadLocks {
             return Err(Problem::new(Code::DeployConflict, detail));
         }
         changes.insert(name.to_owned(), change);
-        Ok(UnderWay { changes: self, name: name.to_owned() })
+        Ok(WorkloadLockGuard { locks: self, name: name.to_owned() })
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for WorkloadLockGuard<'_> {
     fn drop(&mut self) {
-        self.changes.under_way.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.name);
-        self.changes.ended.notify_waiters();
+        self.locks.in_progress.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.name);
+        self.locks.released.notify_waiters();
     }
 }
 
@@ -92,17 +93,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_comes_second_is_told_what_is_under_way_and_comes_in_once_it_has_ended() {
-        let changes = WorkloadLocks::default();
-        let removal = changes.begin(Change::Removal, "cart").await.unwrap();
-        let refused = changes.begin(Change::Deploy, "cart").await.err().unwrap();
+    async fn second_change_conflicts_until_release() {
+        let locks = WorkloadLocks::default();
+        let removal = locks.acquire(WorkloadChange::Removal, "cart").await.unwrap();
+        let conflict = locks.acquire(WorkloadChange::Deploy, "cart").await.err().unwrap();
         assert!(
-            refused.detail.starts_with("another change to workload \"cart\" is in progress (an undeploy)"),
+            conflict.detail.starts_with("another change to workload \"cart\" is in progress (an undeploy)"),
             "{}",
-            refused.detail
+            conflict.detail
         );
-        assert!(changes.begin(Change::Deploy, "pages").await.is_ok());
-        let (deploy, ()) = tokio::join!(changes.begin(Change::Deploy, "cart"), async { drop(removal) });
+        assert!(locks.acquire(WorkloadChange::Deploy, "pages").await.is_ok());
+        let (deploy, ()) =
+            tokio::join!(locks.acquire(WorkloadChange::Deploy, "cart"), async { drop(removal) });
         assert!(deploy.is_ok());
     }
 }

@@ -1,12 +1,12 @@
-//! How long the cluster's changes take, as this node's view shows them: elections, hand-overs, reshardings.
+//! Measures the duration of elections, handovers and shard map changes, as seen in this node's view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shardloom_cluster::leading::inputs::MovesNews;
+use shardloom_cluster::leadership::inputs::MovesSummary;
 use shardloom_sharding::ids::{ShardId, Term};
-use shardloom_sharding::protocol::leader::Tally;
+use shardloom_sharding::protocol::leader::MoveCounters;
 use shardloom_store::DiskSpace;
 use tokio::time::Instant;
 
@@ -17,28 +17,28 @@ use crate::view::View;
 /// Observes the view for as long as the node runs.
 ///
 /// # Cancel safety
-/// What has ended by then was observed.
+/// Every change that finished before the cancellation has been recorded.
 pub async fn run(cluster: Arc<ClusterClient>, metrics: Arc<Metrics>) {
     let mut changed = cluster.changed();
-    let mut observer = Observer::default();
+    let mut observer = ClusterChangeObserver::default();
     loop {
         changed.borrow_and_update();
-        observer.look(&cluster, &metrics, Instant::now());
+        observer.observe(&cluster, &metrics, Instant::now());
         if changed.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// How often the figures of the disk are renewed: about as often as they are read.
-const DISK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between updates of the disk metrics, about as often as they are read.
+const DISK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps the figures of the disk for as long as the node runs.
+/// Updates the disk metrics for as long as the node runs.
 ///
 /// # Cancel safety
-/// The figures stay what they were.
+/// The metrics keep their last values.
 pub async fn watch_disk(space: DiskSpace, metrics: Arc<Metrics>) {
-    let mut tick = tokio::time::interval(DISK_EVERY);
+    let mut tick = tokio::time::interval(DISK_POLL_INTERVAL);
     loop {
         tick.tick().await;
         let report = space.report();
@@ -48,18 +48,18 @@ pub async fn watch_disk(space: DiskSpace, metrics: Arc<Metrics>) {
 }
 
 #[derive(Default)]
-struct Observer {
+struct ClusterChangeObserver {
     leaderless_since: Option<Instant>,
-    /// Shards that are not settled, and since when.
+    /// Unsettled shards, with the time when each became unsettled.
     unsettled: BTreeMap<ShardId, Instant>,
-    /// Shards that another owns, or has owned, and this node is to serve; and since when.
-    coming: BTreeMap<ShardId, Instant>,
-    /// What this node had counted as the leader when it last looked, and in which term.
-    counted: (Term, Arc<Tally>),
+    /// Shards that are being handed over to this node, with the time when each handover started.
+    incoming: BTreeMap<ShardId, Instant>,
+    /// This node's move counters as leader at the last observation, and their term.
+    last_counts: (Term, Arc<MoveCounters>),
 }
 
-impl Observer {
-    fn look(&mut self, cluster: &ClusterClient, metrics: &Metrics, now: Instant) {
+impl ClusterChangeObserver {
+    fn observe(&mut self, cluster: &ClusterClient, metrics: &Metrics, now: Instant) {
         let view = &cluster.view();
         match (view.leader, self.leaderless_since) {
             (None, None) => self.leaderless_since = Some(now),
@@ -69,35 +69,35 @@ impl Observer {
             }
             _ => {}
         }
-        let leads = view.leader == Some(view.this_node);
-        look_at_moves(view, metrics, leads);
-        self.look_at_tally(view, metrics);
-        metrics.shards_unowned.set(unowned(view));
+        let is_leader = view.leader == Some(view.this_node);
+        observe_moves(view, metrics, is_leader);
+        self.observe_move_counts(view, metrics);
+        metrics.shards_unowned.set(count_unowned(view));
         for shard in view.unsettled.keys() {
             self.unsettled.entry(*shard).or_insert(now);
         }
         self.unsettled.retain(|shard, since| {
             let unsettled = view.unsettled.contains_key(shard);
-            if leads && !unsettled {
+            if is_leader && !unsettled {
                 metrics.reshards.observe(now.duration_since(*since).as_secs_f64());
             }
             unsettled
         });
-        self.look_at_handovers(cluster, view, metrics, now);
+        self.observe_handovers(cluster, view, metrics, now);
     }
 
-    fn look_at_handovers(&mut self, cluster: &ClusterClient, view: &View, metrics: &Metrics, now: Instant) {
-        for shard in view.to_come.iter() {
-            self.coming.entry(*shard).or_insert(now);
+    fn observe_handovers(&mut self, cluster: &ClusterClient, view: &View, metrics: &Metrics, now: Instant) {
+        for shard in view.incoming_shards.iter() {
+            self.incoming.entry(*shard).or_insert(now);
         }
-        self.coming.retain(|shard, since| {
-            if view.to_come.contains(shard) {
+        self.incoming.retain(|shard, since| {
+            if view.incoming_shards.contains(shard) {
                 return true;
             }
             if view.map.owner(*shard) != Some(view.this_node) {
                 return false;
             }
-            let serves = cluster.served(*shard).is_some();
+            let serves = cluster.serving_epoch(*shard).is_some();
             if serves {
                 metrics.handovers.observe(now.duration_since(*since).as_secs_f64());
             }
@@ -105,38 +105,38 @@ impl Observer {
         });
     }
 
-    fn look_at_tally(&mut self, view: &View, metrics: &Metrics) {
-        let (term, tally) = &view.tally;
-        if self.counted.0 != *term {
-            self.counted = (*term, Arc::default());
+    fn observe_move_counts(&mut self, view: &View, metrics: &Metrics) {
+        let (term, counters) = &view.move_counts;
+        if self.last_counts.0 != *term {
+            self.last_counts = (*term, Arc::default());
         }
-        for (end, reason, count) in tally.counts() {
+        for (end, reason, count) in counters.counts() {
             let labels = MoveLabels { outcome: end.name(), reason };
-            let before = self.counted.1.of(end, reason);
-            metrics.moves.ended.get_or_create(&labels).inc_by(count.saturating_sub(before));
+            let before = self.last_counts.1.get(end, reason);
+            metrics.moves.finished.get_or_create(&labels).inc_by(count.saturating_sub(before));
         }
-        self.counted.1 = Arc::clone(tally);
+        self.last_counts.1 = Arc::clone(counters);
     }
 }
 
-fn look_at_moves(view: &View, metrics: &Metrics, leads: bool) {
-    let nothing = MovesNews::default();
-    let moves = if leads { &*view.moves } else { &nothing };
+fn observe_moves(view: &View, metrics: &Metrics, is_leader: bool) {
+    let empty = MovesSummary::default();
+    let moves = if is_leader { &*view.moves } else { &empty };
     metrics.moves.in_flight.set(i64::from(moves.in_flight));
     metrics.moves.waiting.set(i64::from(moves.waiting));
-    metrics.moves.bytes_to_go.set(i64::try_from(moves.bytes_to_go).unwrap_or(i64::MAX));
+    metrics.moves.bytes_remaining.set(i64::try_from(moves.bytes_to_go).unwrap_or(i64::MAX));
 }
 
-/// How many shards no live node serves, as far as this node knows: nobody owns them, their owner does not
-/// answer, or they are on their way to another.
-fn unowned(view: &View) -> i64 {
+/// Counts the shards that no live node serves, as far as this node knows. These have no owner, have an
+/// unreachable owner, or are being moved.
+fn count_unowned(view: &View) -> i64 {
     let served = |shard: &ShardId| {
         let owner = view.map.owner(*shard);
-        let lives = owner.is_some_and(|owner| match owner == view.this_node {
+        let is_live = owner.is_some_and(|owner| match owner == view.this_node {
             true => view.lease_live,
             false => view.is_live(owner),
         });
-        lives && !view.unsettled.contains_key(shard)
+        is_live && !view.unsettled.contains_key(shard)
     };
     view.map.shards().filter(|shard| !served(shard)).count() as i64
 }

@@ -1,5 +1,4 @@
-//! What Prometheus reads of the parts below the server: the write-ahead log, the flushes of states, the
-//! peers' port.
+//! Prometheus metrics for the layers below the server: the write-ahead log, state flushes and peer traffic.
 
 use std::fmt;
 
@@ -10,29 +9,28 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 use shardloom_cluster::ClusterHandle;
 
-/// Asks the cluster for its figures whenever somebody reads the metrics.
-pub(crate) struct DiskAndNet {
+/// Collector that reads the cluster's statistics on every scrape.
+pub(crate) struct DiskAndNetCollector {
     cluster: ClusterHandle,
 }
 
-impl DiskAndNet {
-    /// Of this node.
-    pub(crate) fn new(cluster: ClusterHandle) -> DiskAndNet {
-        DiskAndNet { cluster }
+impl DiskAndNetCollector {
+    pub(crate) fn new(cluster: ClusterHandle) -> DiskAndNetCollector {
+        DiskAndNetCollector { cluster }
     }
 }
 
-impl fmt::Debug for DiskAndNet {
+impl fmt::Debug for DiskAndNetCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DiskAndNet").finish_non_exhaustive()
     }
 }
 
-impl Collector for DiskAndNet {
+impl Collector for DiskAndNetCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let figures = self.cluster.figures();
-        let (wal, flushes, traffic) = (figures.wal, figures.flushes, figures.traffic);
-        let (backlog, control) = (figures.backlog, figures.control);
+        let stats = self.cluster.stats();
+        let (wal, flushes, traffic) = (stats.wal, stats.flushes, stats.traffic);
+        let (backlog, control) = (stats.backlog, stats.control);
         let mut counter = |name, help, unit: Option<Unit>, value: u64| {
             let metric = ConstCounter::new(value);
             let encoder = encoder.encode_descriptor(name, help, unit.as_ref(), metric.metric_type())?;
@@ -46,7 +44,7 @@ impl Collector for DiskAndNet {
             wal.commits,
         )?;
         counter("wal_records", "Records written by WAL group commits", None, wal.records)?;
-        counter("wal_records_carried", "Records rewritten to free old WAL segments", None, wal.carried)?;
+        counter("wal_records_carried", "Records rewritten to free old WAL segments", None, wal.relocated)?;
         counter("wal_written", "Bytes written to the write-ahead log", bytes(), wal.written_bytes)?;
         counter("state_flushes", "Checkpoints of the state database", None, flushes.rounds)?;
         counter("state_flushed_shards", "Shards flushed by checkpoints", None, flushes.shards)?;

@@ -1,36 +1,36 @@
-//! Latencies counted in buckets that grow with them: each eighth of a doubling has its own, so a quantile is
-//! right to an eighth, and counts of several nodes add up.
+//! Log-linear latency histograms. Each power of two has eight buckets, so quantiles are accurate to one
+//! eighth, and the counts of several nodes can be summed.
 
-/// Buckets of a histogram: from a microsecond to a minute, about.
+/// Number of buckets, covering about one microsecond to one minute.
 pub const BUCKETS: usize = 192;
-/// Buckets of a doubling.
-const PARTS: u64 = 8;
-const PARTS_LOG2: u32 = 3;
+/// Buckets per power of two.
+const SUB_BUCKETS: u64 = 8;
+const SUB_BUCKETS_LOG2: u32 = 3;
 
-/// The bucket of a latency; those beyond the last bucket are in it.
+/// Returns the bucket of a latency. The last bucket also holds all larger values.
 pub fn bucket_of(micros: u64) -> usize {
-    let shift = (u64::BITS - micros.leading_zeros()).saturating_sub(PARTS_LOG2 + 1);
-    let bucket = PARTS * u64::from(shift) + (micros >> shift);
+    let shift = (u64::BITS - micros.leading_zeros()).saturating_sub(SUB_BUCKETS_LOG2 + 1);
+    let bucket = SUB_BUCKETS * u64::from(shift) + (micros >> shift);
     usize::try_from(bucket).unwrap_or(usize::MAX).min(BUCKETS - 1)
 }
 
-/// The latency in microseconds that so much of all, between 0 and 1, stay below: the end of its bucket. None
-/// without any.
-pub fn quantile(counts: &[u64], part: f64) -> Option<u64> {
+/// Returns the quantile `fraction` (0 to 1) in microseconds, as the upper bound of its bucket. Returns `None`
+/// for an empty histogram.
+pub fn quantile(counts: &[u64], fraction: f64) -> Option<u64> {
     let total: u64 = counts.iter().sum();
-    let rank = ((total as f64 * part).ceil() as u64).max(1);
+    let rank = ((total as f64 * fraction).ceil() as u64).max(1);
     let mut seen = 0;
     let bucket = counts.iter().position(|count| {
         seen += count;
         seen >= rank
     })?;
-    Some(end_of(bucket))
+    Some(upper_bound(bucket))
 }
 
-/// The latency in microseconds that all of a bucket stay below.
-pub fn end_of(bucket: usize) -> u64 {
-    let shift = (bucket as u64 / PARTS).saturating_sub(1);
-    (bucket as u64 - PARTS * shift + 1) << shift
+/// Returns a bucket's exclusive upper bound in microseconds.
+pub fn upper_bound(bucket: usize) -> u64 {
+    let shift = (bucket as u64 / SUB_BUCKETS).saturating_sub(1);
+    (bucket as u64 - SUB_BUCKETS * shift + 1) << shift
 }
 
 #[cfg(test)]
@@ -38,21 +38,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quantile_is_right_to_an_eighth() {
+    fn quantile_is_within_one_eighth() {
         assert_eq!(quantile(&[0; BUCKETS], 0.5), None);
         for micros in [0, 1, 7, 8, 15, 16, 17, 999, 1_000, 12_345, 1_000_000, 50_000_000] {
             let mut counts = [0; BUCKETS];
             counts[bucket_of(micros)] = 3;
-            for part in [0.0, 0.5, 0.99, 1.0] {
-                let found = quantile(&counts, part).unwrap();
-                assert!(found > micros && found - 1 <= micros + micros / PARTS, "{micros}: {found}");
+            for fraction in [0.0, 0.5, 0.99, 1.0] {
+                let found = quantile(&counts, fraction).unwrap();
+                assert!(found > micros && found - 1 <= micros + micros / SUB_BUCKETS, "{micros}: {found}");
             }
         }
         assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);
     }
 
     #[test]
-    fn buckets_follow_each_other_without_a_gap() {
+    fn buckets_are_contiguous() {
         let mut last = 0;
         for micros in 0..100_000 {
             let bucket = bucket_of(micros);
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn half_and_nearly_all_are_told_apart() {
+    fn distinguishes_p50_from_p99() {
         let mut counts = [0; BUCKETS];
         counts[bucket_of(1_000)] = 98;
         counts[bucket_of(80_000)] = 2;

@@ -1,5 +1,4 @@
-//! What Prometheus reads: how long calls take, how full the queues are, how long elections and hand-overs
-//! last.
+//! Prometheus metrics, such as call latency, queue depth and the duration of elections and handovers.
 
 use std::fmt::Write;
 
@@ -10,78 +9,78 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use shardloom_protocol::waits::Wait;
+use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::tolerance::Tolerance;
 
 use super::workload_metrics::WorkloadMetrics;
 use crate::log;
 
-/// Upper bounds of the buckets of elections, hand-overs and reshardings, in seconds: tens of milliseconds to
-/// seconds.
+/// Bucket bounds for elections, handovers and shard map changes, in seconds. These take tens of milliseconds
+/// to seconds.
 const CHANGE_BUCKETS_S: [f64; 10] = [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 15.0];
 
-/// Upper bounds of the buckets of how late timers fire, in seconds: at once, or after an outage.
+/// Bucket bounds for timer lateness, in seconds. They range from on time to after an outage.
 const TIMER_BUCKETS_S: [f64; 12] = [0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 3.0, 10.0, 60.0, 3600.0];
 
-/// What messages wait for.
+/// The reason why a message channel is blocked.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct WaitLabels {
     waits_for: &'static str,
 }
 
-/// All the node's metrics. Everything in it is cheap to clone and may be observed from any thread.
+/// All of the node's metrics. Each is cheap to clone and can be updated from any thread.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    /// Those of each workload.
+    /// Per-workload metrics.
     pub workloads: WorkloadMetrics,
-    /// Spans of traces that have not reached their collector.
+    /// Trace spans that did not reach their collector.
     pub spans_dropped: Counter,
-    /// Calls that this node has taken and not answered.
+    /// Calls that this node has accepted but not yet answered.
     pub calls_in_flight: Gauge,
-    /// Calls that wait here for their shard to be served.
+    /// Calls that are waiting on this node for their shard to be served.
     pub calls_waiting: Gauge,
-    /// Calls that have had to wait here for their shard.
+    /// Calls that had to wait on this node for their shard.
     pub calls_waited: Counter,
-    /// Calls sent on to their shard's owner.
+    /// Calls forwarded to their shard's owner.
     pub calls_forwarded: Counter,
     /// Calls in the queues of this node's shard tasks.
     pub queue_depth: Gauge,
     /// Warm guest instances.
     pub instances: Gauge,
-    /// Instances made since the start.
-    pub instances_made: Counter,
+    /// Instances created since startup.
+    pub instances_created: Counter,
     /// Instances evicted because there were too many.
     pub instances_evicted: Counter,
-    /// Instances that were let go of since their memory had grown.
+    /// Instances discarded because their memory had grown.
     pub instances_recycled: Counter,
-    /// From the moment that a timer is due to the beginning of its call.
+    /// Time from a timer's due time to the start of its call.
     pub timers: Histogram,
-    /// Channels of messages on which nothing arrives.
-    channels_held: Family<WaitLabels, Gauge>,
+    /// Blocked message channels.
+    channels_blocked: Family<WaitLabels, Gauge>,
     /// Open HTTP connections.
     pub connections: Gauge,
-    /// Clients that follow feeds, or have sockets open.
-    pub followers: Gauge,
-    /// Bytes free under the data directory.
+    /// Open feed subscriptions and WebSockets.
+    pub subscribers: Gauge,
+    /// Free space in the data directory, in bytes.
     pub disk_free_bytes: Gauge,
-    /// 1 while the disk counts as full.
+    /// 1 while the disk is considered full.
     pub disk_full: Gauge,
-    /// From losing a leader to having one.
+    /// Time from losing a leader to having one again.
     pub elections: Histogram,
-    /// Shards that no live node serves, as this node knows.
+    /// Shards that no live node serves, as seen by this node.
     pub shards_unowned: Gauge,
-    /// From a proposal that gives this node a shard of another to serving it.
+    /// Time from a proposal to move another node's shard here until this node serves it.
     pub handovers: Histogram,
-    /// From a proposal to its commit, as the leader sees it.
+    /// Time from a proposal to its commit, as seen by the leader.
     pub reshards: Histogram,
-    /// How data moves, on the node that leads.
+    /// Shard moves, reported only by the leader.
     pub moves: MoveMetrics,
     /// Fault tolerance, updated at each scrape.
     pub tolerance: ToleranceMetrics,
 }
 
-/// The failures that the cluster survives, as this node knows it.
+/// The failures that the cluster can survive, as seen by this node.
 #[derive(Debug, Clone, Default)]
 pub struct ToleranceMetrics {
     node_failures: Gauge,
@@ -116,44 +115,44 @@ impl ToleranceMetrics {
     }
 }
 
-/// How a move ended, and why it was made.
+/// The outcome of a move and the reason for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct MoveLabels {
     /// `done`, `stalled`, `lost` or `replaced`.
     pub outcome: &'static str,
-    /// The name of the planner's reason, or `stuck` where an owner could not go on.
+    /// The name of the planner's reason, or `stuck` if an owner could not make progress.
     pub reason: &'static str,
 }
 
-/// How data moves by plan.
+/// Metrics of planned shard moves.
 #[derive(Debug, Clone, Default)]
 pub struct MoveMetrics {
-    /// Moves under way.
+    /// Moves in progress.
     pub in_flight: Gauge,
-    /// Moves that wait for room.
+    /// Moves waiting for capacity.
     pub waiting: Gauge,
-    /// Bytes that those under way still have to take in.
-    pub bytes_to_go: Gauge,
-    /// Shards that were moved, or were to be, by outcome and reason; those of nodes that died among them.
-    pub ended: Family<MoveLabels, Counter>,
+    /// Bytes left to copy for the moves in progress.
+    pub bytes_remaining: Gauge,
+    /// Completed and aborted moves, by outcome and reason. Includes the shards of nodes that died.
+    pub finished: Family<MoveLabels, Counter>,
 }
 
 impl MoveMetrics {
     fn register(&self, registry: &mut Registry) {
         registry.register("moves_in_flight", "Planned shard moves in progress", self.in_flight.clone());
         registry.register("moves_waiting", "Planned shard moves waiting to start", self.waiting.clone());
-        let to_go = "Bytes left to copy for shard moves in progress";
-        registry.register_with_unit("moves_to_go", to_go, Unit::Bytes, self.bytes_to_go.clone());
-        registry.register("moves", "Finished shard moves", self.ended.clone());
+        let help = "Bytes left to copy for shard moves in progress";
+        registry.register_with_unit("moves_to_go", help, Unit::Bytes, self.bytes_remaining.clone());
+        registry.register("moves", "Finished shard moves", self.finished.clone());
     }
 }
 
 impl Metrics {
-    /// Makes all metrics, at zero.
+    /// Creates and registers all metrics.
     pub fn new() -> Metrics {
         let mut registry = Registry::with_prefix("shardloom");
         let metrics = Metrics {
-            workloads: WorkloadMetrics::registered(&mut registry),
+            workloads: WorkloadMetrics::new(&mut registry),
             spans_dropped: Counter::default(),
             calls_in_flight: Gauge::default(),
             calls_waiting: Gauge::default(),
@@ -161,13 +160,13 @@ impl Metrics {
             calls_forwarded: Counter::default(),
             queue_depth: Gauge::default(),
             instances: Gauge::default(),
-            instances_made: Counter::default(),
+            instances_created: Counter::default(),
             instances_evicted: Counter::default(),
             instances_recycled: Counter::default(),
             timers: Histogram::new(TIMER_BUCKETS_S),
-            channels_held: Family::default(),
+            channels_blocked: Family::default(),
             connections: Gauge::default(),
-            followers: Gauge::default(),
+            subscribers: Gauge::default(),
             disk_free_bytes: Gauge::default(),
             disk_full: Gauge::default(),
             elections: Histogram::new(CHANGE_BUCKETS_S),
@@ -201,14 +200,14 @@ impl Metrics {
         );
         registry.register("queue_depth", "Calls queued to run on this node", metrics.queue_depth.clone());
         registry.register("instances", "Warm instances", metrics.instances.clone());
-        registry.register("instances_made", "Instances created", metrics.instances_made.clone());
+        registry.register("instances_made", "Instances created", metrics.instances_created.clone());
         registry.register("instances_evicted", "Instances evicted", metrics.instances_evicted.clone());
         let recycled = "Instances discarded because their memory had grown";
         registry.register("instances_recycled", recycled, metrics.instances_recycled.clone());
         let held = "Blocked message channels";
-        registry.register("message_channels_held", held, metrics.channels_held.clone());
+        registry.register("message_channels_held", held, metrics.channels_blocked.clone());
         registry.register("connections", "Open HTTP connections", metrics.connections.clone());
-        registry.register("followers", "Open feed subscriptions and WebSockets", metrics.followers.clone());
+        registry.register("followers", "Open feed subscriptions and WebSockets", metrics.subscribers.clone());
         registry.register(
             "disk_free_bytes",
             "Free space in the data directory",
@@ -253,15 +252,21 @@ impl Metrics {
         &mut self.registry
     }
 
-    /// Notes what each of the channels waits for on which nothing arrives.
-    pub fn observe_held_channels(&self, waits: &[Wait]) {
-        for wait in [Wait::Deploy, Wait::Room, Wait::Shard, Wait::Backup, Wait::Upgrade] {
+    /// Updates the blocked channel gauges. `waits` has one reason per blocked channel.
+    pub fn observe_blocked_channels(&self, waits: &[WaitReason]) {
+        for wait in [
+            WaitReason::Deploy,
+            WaitReason::Capacity,
+            WaitReason::Shard,
+            WaitReason::Backup,
+            WaitReason::Upgrade,
+        ] {
             let count = waits.iter().filter(|found| **found == wait).count();
-            self.channels_held.get_or_create(&WaitLabels { waits_for: wait.name() }).set(count as i64);
+            self.channels_blocked.get_or_create(&WaitLabels { waits_for: wait.name() }).set(count as i64);
         }
     }
 
-    /// Everything in the text format that Prometheus reads.
+    /// Encodes all metrics in the Prometheus text format.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         if encode(&mut text, &self.registry).is_err() {
@@ -283,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_observed_call_shows_with_its_workload_and_outcome() {
+    fn call_has_workload_and_outcome_labels() {
         let metrics = Metrics::new();
         metrics.workloads.observe_call("w", "ok", std::time::Duration::from_millis(2));
         let text = metrics.to_text();

@@ -1,6 +1,6 @@
-//! What monitoring reads of a node: [`metrics`] for Prometheus, and [`traces`] for OpenTelemetry.
+//! Monitoring: [`metrics`] for Prometheus, and [`traces`] for OpenTelemetry.
 //!
-//! [`workload_metrics`], [`cluster_changes`], `disk_and_net` and `threads_in_use` add their series.
+//! [`workload_metrics`], [`cluster_changes`], `disk_and_net` and `threads_in_use` add their own series.
 
 pub mod cluster_changes;
 pub(crate) mod disk_and_net;

@@ -1,4 +1,4 @@
-//! Makes a [`View`] of what the node's part of the cluster knows at this moment.
+//! Builds a [`View`] from the current state of the node's cluster layer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,52 +6,52 @@ use std::time::Duration;
 
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::ClusterHandle;
-use shardloom_cluster::leading::standing::ClusterStanding;
-use shardloom_control::{ControlState, MemberStanding, RequiredLabel, Settings, level};
+use shardloom_cluster::leadership::status::ClusterStatus;
+use shardloom_control::{ControlState, MembershipState, RequiredLabel, Settings, level};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::timing::Time;
-use shardloom_sharding::route::Progress;
+use shardloom_sharding::route::HandoverStatus;
 
 use super::{Member, View, orphaned_states, warnings};
 use crate::config::node_name;
 
-/// The view of a node that has applied the founding of its cluster.
-pub(crate) fn of(cluster: &ClusterHandle) -> View {
-    let standing = cluster.standing().read();
+/// Captures the current view. The node must have applied its cluster's bootstrap entry.
+pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
+    let status = cluster.status().read();
     let lease_live = cluster.serving().lease_live();
     let applied = cluster.applied().read();
     let index = applied.last.map_or(0, |id| id.index);
     let Some(state) = &applied.control else {
         unreachable!("the server starts only after the cluster's bootstrap entry is applied")
     };
-    let leader = standing.leader.map(|(node, _)| node);
+    let leader = status.leader.map(|(node, _)| node);
     let voters: BTreeSet<NodeId> = applied.membership.membership().voter_ids().collect();
     let members: BTreeMap<NodeId, Member> =
-        state.members.keys().map(|node| (*node, member(state, *node, leader, &voters, &standing))).collect();
-    let mut full = standing.full.clone();
+        state.members.keys().map(|node| (*node, member(state, *node, leader, &voters, &status))).collect();
+    let mut full = status.full.clone();
     if cluster.space().is_full() {
         full.insert(cluster.me());
     } else {
         full.remove(&cluster.me());
     }
-    let orphaned = orphaned_states::of(cluster, state.shards.committed());
+    let orphaned = orphaned_states::find(cluster, state.shards.committed());
     let mut view = View {
         cluster_id: state.founding.cluster,
         this_node: cluster.me(),
         leader,
-        term: standing.term,
+        term: status.term,
         applied: index,
         replicas: u32::from(state.settings.replicas()),
-        replicas_possible: possible(state) as u32,
-        formats: state.level(),
+        replicas_possible: possible_replicas(state) as u32,
+        format_level: state.level(),
         settings: Settings::default(),
-        moves: standing.moves.clone(),
+        moves: status.moves.clone(),
         map: Arc::new(state.shards.committed().clone()),
-        unsettled: Arc::new(unsettled(state, &standing, &orphaned)),
-        to_come: Arc::new(to_come(state, cluster.me())),
-        warnings: warnings::too_few_nodes(usize::from(state.settings.replicas()), possible(state))
+        unsettled: Arc::new(unsettled(state, &status, &orphaned)),
+        incoming_shards: Arc::new(find_incoming_shards(state, cluster.me())),
+        warnings: warnings::too_few_nodes(usize::from(state.settings.replicas()), possible_replicas(state))
             .into_iter()
-            .chain(orphaned_states::alarm(&orphaned))
+            .chain(orphaned_states::warning(&orphaned))
             .chain(warnings::full_disks(cluster, &full))
             .chain(warnings::quarantines(&members))
             .chain(warnings::labels_missing(state, &members))
@@ -60,9 +60,9 @@ pub(crate) fn of(cluster: &ClusterHandle) -> View {
         members,
         workloads: BTreeMap::new(),
         required_labels: BTreeMap::new(),
-        left_by: BTreeMap::new(),
-        keys_left_by: BTreeMap::new(),
-        objects_left: BTreeSet::new(),
+        undeployed_shard_functions: BTreeMap::new(),
+        undeployed_key_sources: BTreeMap::new(),
+        undeployed_object_scoped: BTreeSet::new(),
         movable: BTreeSet::new(),
         paused: BTreeSet::new(),
         messages_retained_until: 0,
@@ -74,16 +74,16 @@ pub(crate) fn of(cluster: &ClusterHandle) -> View {
         weigher: None,
         weights: None,
         access: Arc::default(),
-        leases_outlasted: Duration::ZERO,
-        tally: standing.tally.clone(),
-        elected: standing.elected,
-        leaderless_since: standing.leaderless_since,
-        silent_since: standing.silent_since,
+        lease_expiry_wait: Duration::ZERO,
+        move_counts: status.counters.clone(),
+        elected: status.elected,
+        leaderless_since: status.leaderless_since,
+        unreachable_since: status.unreachable_since,
         lease_live,
-        lease_had: cluster.serving().lease_until() > Time(0),
+        had_lease: cluster.serving().lease_until() > Time(0),
     };
-    view.follow(state);
-    view.warnings.extend(warnings::hosts_of_members(&view));
+    view.update_from(state);
+    view.warnings.extend(warnings::host_conflicts(&view));
     view
 }
 
@@ -92,12 +92,12 @@ fn member(
     node: NodeId,
     leader: Option<NodeId>,
     voters: &BTreeSet<NodeId>,
-    standing: &ClusterStanding,
+    status: &ClusterStatus,
 ) -> Member {
     let member = &control.members[&node];
     let quarantine = control.later.exclusions.quarantine(node).map(|quarantine| quarantine.reason.clone());
-    let lacking: Vec<RequiredLabel<'_>> = control.later.exclusions.lacking(&member.labels).collect();
-    let silent = standing.silent.contains(&node);
+    let lacking: Vec<RequiredLabel<'_>> = control.later.exclusions.missing_labels(&member.labels).collect();
+    let is_unreachable = status.unreachable.contains(&node);
     let role = if leader == Some(node) {
         NodeRole::Leader
     } else if voters.contains(&node) {
@@ -106,19 +106,20 @@ fn member(
         NodeRole::Learner
     };
     let state = match member.standing {
-        MemberStanding::Pending => NodeState::Pending,
-        _ if silent => NodeState::Silent,
-        MemberStanding::Draining => NodeState::Draining,
-        MemberStanding::Active if quarantine.is_some() => NodeState::Quarantined,
-        MemberStanding::Active => NodeState::Live,
+        MembershipState::Pending => NodeState::Pending,
+        _ if is_unreachable => NodeState::Silent,
+        MembershipState::Draining => NodeState::Draining,
+        MembershipState::Active if quarantine.is_some() => NodeState::Quarantined,
+        MembershipState::Active => NodeState::Live,
     };
     let mut labels = level::without_label(member.labels.clone());
-    let free = member.standing == MemberStanding::Draining && control.shards_kept_or_coming(node) == 0;
+    let is_empty =
+        member.standing == MembershipState::Draining && control.committed_or_pending_replica_count(node) == 0;
     Member {
-        drained: free && role == NodeRole::Learner,
+        drained: is_empty && role == NodeRole::Learner,
         state,
         role,
-        name: node_name::taken_from(&mut labels),
+        name: node_name::take_from_labels(&mut labels),
         http: member.addresses.http.clone(),
         peer: member.addresses.peer.clone(),
         gossip: member.addresses.gossip.clone(),
@@ -126,31 +127,32 @@ fn member(
         capacity: member.capacity,
         labels,
         quarantine,
-        lacks: lacking.iter().map(ToString::to_string).collect(),
-        live: !silent && member.standing != MemberStanding::Pending,
+        missing_labels: lacking.iter().map(ToString::to_string).collect(),
+        live: !is_unreachable && member.standing != MembershipState::Pending,
     }
 }
 
 fn unsettled(
     state: &ControlState,
-    standing: &ClusterStanding,
+    status: &ClusterStatus,
     orphaned: &[ShardId],
-) -> BTreeMap<ShardId, Progress> {
-    let pending = state.shards.pendings().map(|(shard, _)| (shard, Progress::Resharding));
-    let unavailable = standing.unavailable.iter().chain(orphaned);
-    let unavailable = unavailable.map(|shard| (*shard, Progress::Unavailable));
+) -> BTreeMap<ShardId, HandoverStatus> {
+    let pending = state.shards.pending_proposals().map(|(shard, _)| (shard, HandoverStatus::Resharding));
+    let unavailable = status.unavailable.iter().chain(orphaned);
+    let unavailable = unavailable.map(|shard| (*shard, HandoverStatus::Unavailable));
     pending.chain(unavailable).collect()
 }
 
-/// The shards of others that are proposed to be this node's.
-fn to_come(state: &ControlState, me: NodeId) -> BTreeSet<ShardId> {
-    let of_another = |shard: ShardId| state.shards.committed().owner(shard).is_some_and(|owner| owner != me);
-    let pending = state.shards.pendings().filter(|(_, pending)| pending.is_owned_by(me));
-    pending.map(|(shard, _)| shard).filter(|shard| of_another(*shard)).collect()
+/// Returns the shards of other nodes that are proposed to move to this node.
+fn find_incoming_shards(state: &ControlState, me: NodeId) -> BTreeSet<ShardId> {
+    let has_other_owner =
+        |shard: ShardId| state.shards.committed().owner(shard).is_some_and(|owner| owner != me);
+    let pending = state.shards.pending_proposals().filter(|(_, pending)| pending.is_owned_by(me));
+    pending.map(|(shard, _)| shard).filter(|shard| has_other_owner(*shard)).collect()
 }
 
-/// How many replicas the nodes allow that are there to stay: at most as many as are wanted.
-fn possible(state: &ControlState) -> usize {
-    let stay = state.members.values().filter(|member| member.standing == MemberStanding::Active);
-    stay.count().min(usize::from(state.settings.replicas()))
+/// Returns the number of replicas that the active nodes allow, up to the configured number.
+fn possible_replicas(state: &ControlState) -> usize {
+    let active = state.members.values().filter(|member| member.standing == MembershipState::Active);
+    active.count().min(usize::from(state.settings.replicas()))
 }

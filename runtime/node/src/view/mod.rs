@@ -1,4 +1,4 @@
-//! What a node knows of its cluster: the applied control state, and its own standing in it.
+//! A node's view of its cluster: the applied control state, and the node's own status in it.
 
 pub(crate) mod capture;
 mod orphaned_states;
@@ -10,234 +10,237 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_api::nodes::{NodeRole, NodeState};
-use shardloom_cluster::leading::inputs::MovesNews;
+use shardloom_cluster::leadership::inputs::MovesSummary;
 use shardloom_control::admin_operations::AdminOperations;
 use shardloom_control::{
-    self as control, AccessTokens, ControlState, Erasures, Labels, Level, Restores, Secrets, Settings,
+    self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
     WeigherState, WorkloadSecrets, WorkloadVersion,
 };
-use shardloom_objects::messages::History;
-use shardloom_protocol::admission::Callers;
+use shardloom_objects::messages::RestoreHistory;
+use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::workload::{Bodies, Reuse, StateScope, WorkloadSpec};
-use shardloom_sharding::canary::Share;
+use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, WorkloadSpec};
+use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::{ClusterId, Epoch, NodeId, ShardId, Term};
 use shardloom_sharding::map::ShardMap;
-use shardloom_sharding::protocol::leader::Tally;
-use shardloom_sharding::protocol::lease::{LeaseBound, UNSAID};
-use shardloom_sharding::protocol::timing::{Time, outlasting};
-use shardloom_sharding::route::{Leader, Lease, Progress, ShardView};
+use shardloom_sharding::protocol::leader::MoveCounters;
+use shardloom_sharding::protocol::lease::{IMPLICIT_TIMING, LeaseBound};
+use shardloom_sharding::protocol::timing::{Time, add_drift_margin};
+use shardloom_sharding::route::{HandoverStatus, LeaderStatus, LeaseStatus, ShardView};
 
-/// One consistent picture; replaced as a whole whenever something in it changes.
+/// A consistent snapshot of the cluster, replaced as a whole on every change.
 #[derive(Debug, Clone)]
 pub struct View {
-    /// The cluster.
     pub cluster_id: ClusterId,
     /// The node whose view this is.
     pub this_node: NodeId,
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
     /// The leader's term.
     pub term: Term,
-    /// The newest control-log index that this view contains.
+    /// The newest control log index that this view includes.
     pub applied: u64,
-    /// How many replicas a shard should have.
+    /// The configured number of replicas per shard.
     pub replicas: u32,
-    /// How many replicas the nodes that there are allow.
+    /// The number of replicas per shard that the current nodes allow.
     pub replicas_possible: u32,
-    /// The level of formats that the cluster is at.
-    pub formats: Level,
-    /// What operators have set.
+    /// The cluster's format level.
+    pub format_level: FormatLevel,
+    /// Cluster settings.
     pub settings: Settings,
-    /// How data moves, as the leader tells.
-    pub moves: Arc<MovesNews>,
-    /// The committed map. Its shard count is the cluster's.
+    /// Progress of shard moves, as reported by the leader.
+    pub moves: Arc<MovesSummary>,
+    /// The committed shard map, which also defines the cluster's shard count.
     pub map: Arc<ShardMap>,
-    /// Shards with a valid proposal that is not committed yet, and whether the leader has given up on it for
-    /// now. A shard that is not here is settled.
-    pub unsettled: Arc<BTreeMap<ShardId, Progress>>,
-    /// Shards of others that are proposed to be this node's.
-    pub to_come: Arc<BTreeSet<ShardId>>,
-    /// Everybody who belongs to the cluster or asks to.
+    /// Shards with a valid but uncommitted proposal, and whether the leader has suspended it for now. All
+    /// other shards are settled.
+    pub unsettled: Arc<BTreeMap<ShardId, HandoverStatus>>,
+    /// Shards of other nodes that are proposed to move to this node.
+    pub incoming_shards: Arc<BTreeSet<ShardId>>,
+    /// All members, including nodes that have asked to join.
     pub members: BTreeMap<NodeId, Member>,
-    /// What is deployed, by name.
+    /// Deployed workloads, by name.
     pub workloads: BTreeMap<String, Arc<Workload>>,
     /// The workload of each `--host` of a current version or a canary.
     pub hosts: BTreeMap<String, String>,
-    /// What workloads ask of the owners of shards.
+    /// The labels that each workload requires of shard owners.
     pub required_labels: BTreeMap<String, Labels>,
-    /// By which shard function the state lies of names that are not deployed now.
-    pub left_by: BTreeMap<String, Option<Digest>>,
-    /// Where the requests of such names had their keys.
-    pub keys_left_by: BTreeMap<String, KeyFrom>,
-    /// Such names that kept a state for each key.
-    pub objects_left: BTreeSet<String>,
-    /// Names whose keys a deploy may be about to have elsewhere: whoever writes for one takes that back
-    /// first.
+    /// For each undeployed workload, the shard function that placed its state.
+    pub undeployed_shard_functions: BTreeMap<String, Option<Digest>>,
+    /// The key source of each undeployed workload.
+    pub undeployed_key_sources: BTreeMap<String, KeyFrom>,
+    /// Undeployed workloads whose state has object scope.
+    pub undeployed_object_scoped: BTreeSet<String>,
+    /// Workloads whose key placement a deploy may be about to change. A write by such a workload must clear
+    /// this flag first.
     pub movable: BTreeSet<String>,
-    /// Workloads whose timers stand still, and the messages for them.
+    /// Workloads whose timers and incoming messages are paused.
     pub paused: BTreeSet<String>,
-    /// Until when messages stay with their senders although their arrival is confirmed, in milliseconds since
-    /// 1970.
+    /// Senders retain messages until this time, in Unix milliseconds, even after delivery is confirmed.
     pub messages_retained_until: u64,
-    /// What guests are told and nobody else, sealed.
+    /// Encrypted secrets, which only guests can read.
     pub secrets: Arc<Secrets>,
-    /// Whose state was deleted, and when.
+    /// State deletions, by workload and log index.
     pub erasures: Arc<Erasures>,
-    /// Restores of backups.
+    /// Backup restores.
     pub restores: Arc<Restores>,
     /// Multi-step admin operations.
     pub operations: Arc<AdminOperations>,
     /// The weigher, once one is set.
-    pub weigher: Option<Weigher>,
-    /// One weight per shard, or none while all weigh 1.
+    pub weigher: Option<WeigherView>,
+    /// One weight per shard, or `None` while all weights are 1.
     pub weights: Option<Arc<Vec<u32>>>,
-    /// Who may do what through the API.
+    /// API tokens and their permissions.
     pub access: Arc<AccessTokens>,
-    /// How long after an entry is applied no lease is left of a node that has not heard of it.
-    pub leases_outlasted: Duration,
-    /// Nodes without room on their disks.
+    /// How long after an entry is applied until every node that has not seen it has lost its lease.
+    pub lease_expiry_wait: Duration,
+    /// Nodes whose disks are full.
     pub full: BTreeSet<NodeId>,
-    /// Whether this node holds a live lease. A hint: a call's permit is what counts.
+    /// Whether this node holds a live lease. This is only a hint. A call's permit is authoritative.
     pub lease_live: bool,
-    /// Whether it has had one since it began: then it knows whom it has let in, up to some moment.
-    pub lease_had: bool,
-    /// What a person should know (a single node keeps nothing safe, ...), in sentences.
+    /// Whether this node has held a lease since it started. If so, its access information was current at some
+    /// point.
+    pub had_lease: bool,
+    /// Warnings for operators, for example that a single node has no redundancy.
     pub warnings: Vec<String>,
-    /// What became of the changes that this node has made in the term in which it led last.
-    pub tally: (Term, Arc<Tally>),
-    /// When this node last saw somebody begin to lead.
+    /// Outcomes of the shard map changes that this node made in its last term as leader.
+    pub move_counts: (Term, Arc<MoveCounters>),
+    /// When this node last saw a new leader.
     pub elected: Option<Time>,
-    /// Since when nobody leads, as far as this node knows.
+    /// When the cluster lost its leader, as far as this node knows.
     pub leaderless_since: Option<Time>,
-    /// Since when members are silent, as far as this node knows.
-    pub silent_since: BTreeMap<NodeId, Time>,
+    /// When each unreachable member became unreachable, as far as this node knows.
+    pub unreachable_since: BTreeMap<NodeId, Time>,
 }
 
-/// What an answer that lets somebody follow a workload rests on, beside its state.
+/// The inputs, other than state, on which the decision to admit a workload's subscriber depends.
 #[derive(Debug)]
-pub struct Standing {
+pub struct SubscriptionBasis {
     activation: Option<u64>,
     access: Arc<AccessTokens>,
 }
 
-impl Standing {
-    /// Whether the workload runs as it did under another. That is all that matters to who has shown no token.
-    pub fn runs_as(&self, other: &Standing) -> bool {
+impl SubscriptionBasis {
+    /// Returns whether both have the same activation. Nothing else matters for a subscriber without a token.
+    pub fn has_same_activation(&self, other: &SubscriptionBasis) -> bool {
         self.activation == other.activation
     }
 }
 
-impl PartialEq for Standing {
-    fn eq(&self, other: &Standing) -> bool {
-        self.runs_as(other) && (Arc::ptr_eq(&self.access, &other.access) || self.access == other.access)
+impl PartialEq for SubscriptionBasis {
+    fn eq(&self, other: &SubscriptionBasis) -> bool {
+        self.has_same_activation(other)
+            && (Arc::ptr_eq(&self.access, &other.access) || self.access == other.access)
     }
 }
 
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its standing.
     pub state: NodeState,
-    /// Its part in the control group.
+    /// The node's role in the Raft group.
     pub role: NodeRole,
-    /// What people call it; older builds have no name.
+    /// Display name. Empty for older builds.
     pub name: String,
-    /// Where it answers clients, host:port.
+    /// Client address, as host:port.
     pub http: String,
-    /// Where it answers peers, host:port.
+    /// Peer address, as host:port.
     pub peer: String,
-    /// Where it gossips, host:port.
+    /// Gossip address, as host:port.
     pub gossip: String,
-    /// Where it stands; replicas of a shard keep to distinct zones.
+    /// Failure domain. A shard's replicas are placed in distinct zones.
     pub zone: String,
-    /// How much it carries, in proportion to the others.
+    /// Capacity, relative to the other nodes.
     pub capacity: u32,
-    /// What it says of itself besides.
+    /// Labels that the node declares.
     pub labels: BTreeMap<String, String>,
-    /// Why it is in quarantine, if it is.
+    /// The reason for the quarantine, if the node is quarantined.
     pub quarantine: Option<String>,
-    /// The labels that workloads ask of owners and it does not have, for people.
-    pub lacks: Vec<String>,
-    /// Whether it was drained, and nothing is on it any more: no shard, no copy, no vote.
+    /// Required labels that the node lacks, formatted for display.
+    pub missing_labels: Vec<String>,
+    /// Whether the node is fully drained, with no shard, replica or vote left.
     pub drained: bool,
-    /// Whether the leader, or this node, hears from it: who must confirm a deploy, and who is asked for
-    /// components.
+    /// Whether the leader or this node can reach the member. Live members must confirm deploys, and are asked
+    /// for components.
     pub live: bool,
 }
 
 impl Member {
-    /// Whether it is reached by this host, which is in lower case and without a port.
-    pub fn is_at(&self, host: &str) -> bool {
-        let named = |address: &str| {
+    /// Returns whether `host`, in lower case and without a port, is the member's name or one of its
+    /// addresses.
+    pub fn has_host(&self, host: &str) -> bool {
+        let matches_host = |address: &str| {
             let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
             name.trim_end_matches('.').eq_ignore_ascii_case(host)
         };
-        [&self.http, &self.peer, &self.gossip].into_iter().any(|address| named(address))
+        [&self.http, &self.peer, &self.gossip].into_iter().any(|address| matches_host(address))
             || self.name.eq_ignore_ascii_case(host)
     }
 }
 
-/// A deployed workload at one of its versions: in [`View::workloads`] the current one.
+/// One version of a deployed workload. [`View::workloads`] holds the current version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Workload {
-    /// Its name, which is also its key in [`View::workloads`].
+    /// The workload's name, which is also its key in [`View::workloads`].
     pub name: String,
-    /// The version. Counts up with each deploy of the name, also across a removal; a rollback goes back.
+    /// Version number. It increases with each deploy of the name, even across an undeploy, and goes back on a
+    /// rollback.
     pub version: u64,
-    /// The control-log index of the last change of what runs of the name, on any shard: never goes back.
+    /// Control log index of the last change to the version running on any shard. Never decreases.
     pub activation: u64,
-    /// What it consists of.
+    /// The component and its deploy options.
     pub spec: WorkloadSpec,
-    /// What runs in its place on some shards.
+    /// The version that replaces this one on some shards.
     pub canary: Option<Canary>,
-    /// The control-log index of the deploy or restore that has made the version.
+    /// Control log index of the deploy or restore that created this version.
     pub deployed: u64,
-    /// The control-log index from which on it is current.
+    /// Control log index at which this version became current.
     pub since: u64,
-    /// All versions of the name that are kept, ascending.
-    pub kept: Vec<Arc<WorkloadVersion>>,
-    /// What its guests are told and nobody else, sealed.
+    /// All retained versions of the workload, in ascending order.
+    pub retained: Vec<Arc<WorkloadVersion>>,
+    /// Encrypted secrets, which only the workload's guests can read.
     pub secrets: Arc<WorkloadSecrets>,
 }
 
-/// What an instance is made of. One of another edition is of no use to a call.
+/// Identifies the code and secrets that an instance was created with. A call cannot use an instance of
+/// another revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Edition {
+pub struct WorkloadRevision {
     /// The version of the workload.
     pub version: u64,
-    /// The entry that has made it: a restore brings versions whose numbers others have had here before.
+    /// Index of the entry that created the version. A restore can bring back version numbers that were
+    /// already used in this cluster.
     pub deployed: u64,
-    /// The entry that has changed its secrets last.
+    /// Index of the entry that last changed the secrets.
     pub secrets: u64,
 }
 
 /// A version that runs on some shards only.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Canary {
-    /// The workload as it is there.
+    /// The workload as it runs on the canary's shards.
     pub workload: Arc<Workload>,
-    /// The part of all shards that was asked for.
-    pub share: Share,
-    /// The shards, ascending.
+    /// The requested share of all shards.
+    pub share: CanaryShare,
+    /// The canary's shards, in ascending order.
     pub shards: Vec<ShardId>,
 }
 
-/// What weighs shards, and how it fared.
+/// The configured weigher and the result of its last run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Weigher {
-    /// The component, or what a built-in weigher stands under.
+pub struct WeigherView {
+    /// Digest of the component, or of a built-in weigher's name.
     pub component: Digest,
-    /// The control-log index of the last weights that it gave.
+    /// Control log index of the last weights that the weigher returned.
     pub last_run: Option<u64>,
-    /// Why its last run gave none.
+    /// The error of the last run, if it failed.
     pub alarm: Option<String>,
 }
 
 impl Workload {
-    /// The workload as the control state has it.
-    pub fn of(name: &str, found: &control::Workload, secrets: Arc<WorkloadSecrets>) -> Workload {
+    /// Builds a workload from its entry in the control state.
+    pub fn from_control(name: &str, found: &control::Workload, secrets: Arc<WorkloadSecrets>) -> Workload {
         let at = |version: &WorkloadVersion, since| Workload {
             name: name.to_owned(),
             version: version.version,
@@ -246,7 +249,7 @@ impl Workload {
             canary: None,
             deployed: version.deployed,
             since,
-            kept: Vec::new(),
+            retained: Vec::new(),
             secrets: Arc::clone(&secrets),
         };
         let canary = found.canary.as_ref().map(|canary| Canary {
@@ -254,33 +257,33 @@ impl Workload {
             share: canary.share,
             shards: canary.shards.clone(),
         });
-        Workload { canary, kept: found.kept(), ..at(&found.current, found.since) }
+        Workload { canary, retained: found.retained_versions(), ..at(&found.current, found.since) }
     }
 
-    /// What its instances are made of.
-    pub fn edition(&self) -> Edition {
-        Edition { version: self.version, deployed: self.deployed, secrets: self.secrets.changed }
+    /// Returns the revision of this workload's instances.
+    pub fn revision(&self) -> WorkloadRevision {
+        WorkloadRevision { version: self.version, deployed: self.deployed, secrets: self.secrets.changed }
     }
 
-    /// The workload as it is on this shard.
-    pub fn on(self: &Arc<Workload>, shard: ShardId) -> Arc<Workload> {
+    /// Returns the version that runs on `shard`.
+    pub fn on_shard(self: &Arc<Workload>, shard: ShardId) -> Arc<Workload> {
         match &self.canary {
             Some(canary) if canary.shards.binary_search(&shard).is_ok() => Arc::clone(&canary.workload),
             _ => Arc::clone(self),
         }
     }
 
-    /// Whether an instance that fares well answers the next call too.
-    pub fn keeps_instances(&self) -> bool {
-        self.spec.http.as_ref().is_none_or(|http| http.reuse == Reuse::Always)
+    /// Returns whether a healthy instance is reused for the next call.
+    pub fn reuses_instances(&self) -> bool {
+        self.spec.http.as_ref().is_none_or(|http| http.reuse == InstanceReuse::Always)
     }
 
-    /// Who issues the tokens that it asks for, on any shard.
+    /// Returns the JWT issuer that the current version or the canary requires.
     pub fn issuer(&self) -> Option<&str> {
         let canary = self.canary.as_ref().map(|canary| &*canary.workload);
         std::iter::once(self).chain(canary).find_map(|version| match &version.spec.callers {
-            Callers::Jwt { issuer, .. } => Some(issuer.as_str()),
-            Callers::Open | Callers::Token => None,
+            AuthMode::Jwt { issuer, .. } => Some(issuer.as_str()),
+            AuthMode::Open | AuthMode::Token => None,
         })
     }
 
@@ -289,42 +292,43 @@ impl Workload {
         !self.streams() && self.spec.read_only.contains(method)
     }
 
-    /// Whether the bodies of requests and responses are passed on as they come.
+    /// Whether request and response bodies are streamed.
     pub fn streams(&self) -> bool {
-        self.spec.http.as_ref().is_some_and(|http| http.bodies == Bodies::Streamed)
+        self.spec.http.as_ref().is_some_and(|http| http.bodies == BodyMode::Streamed)
     }
 }
 
 impl View {
-    /// That of a workload's followers.
-    pub fn standing(&self, workload: &str) -> Standing {
+    /// Returns the current basis of subscriptions to a workload.
+    pub fn subscription_basis(&self, workload: &str) -> SubscriptionBasis {
         let activation = self.workloads.get(workload).map(|found| found.activation);
-        Standing { activation, access: Arc::clone(&self.access) }
+        SubscriptionBasis { activation, access: Arc::clone(&self.access) }
     }
 
-    /// Since which restore the messages of a workload are named: 0 if it has had none.
+    /// Returns the origin of a workload's messages, which identifies its last restore. Returns 0 if it was
+    /// never restored.
     pub fn origin_of(&self, workload: &str) -> u64 {
-        let Some((number, backup)) = self.restores.last_of(workload) else { return 0 };
+        let Some((number, backup)) = self.restores.last_for_workload(workload) else { return 0 };
         let first = backup.0.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         // Other clusters may restore the same backup, and this one may do so again.
         (first ^ number).max(1)
     }
 
-    /// Whether a workload's state was deleted after another has sent it a message, as
-    /// [`History::is_deleted_since`] says. A state that a restore has put in its place takes the message: its
-    /// marks know whether it has had it.
+    /// Returns whether workload `to` had its state deleted after `from` sent it a message, as defined by
+    /// [`RestoreHistory::is_deleted_since`]. State that a restore put in its place accepts the message,
+    /// because its marks record whether it was already delivered.
     pub fn is_deleted_since(&self, (from, to): (&str, &str), origin: u64, known: u64) -> bool {
-        let restored = |workload| self.restores.last_of(workload).map(|(number, _)| number);
-        let history = History { origin: self.origin_of(from), restored: restored(from) };
+        let restored = |workload| self.restores.last_for_workload(workload).map(|(number, _)| number);
+        let history = RestoreHistory { origin: self.origin_of(from), restored: restored(from) };
         let erased = self.erasures.last(to);
         restored(to) != Some(erased) && history.is_deleted_since(erased, origin, known)
     }
 
-    /// Takes over what the control log says of workloads, weights, settings and access.
-    pub fn follow(&mut self, state: &ControlState) {
+    /// Copies workloads, weights, settings and tokens from the control state.
+    pub fn update_from(&mut self, state: &ControlState) {
         let secrets = &state.level_8.secrets;
         let workload = |(name, found): (&String, _)| {
-            (name.clone(), Arc::new(Workload::of(name, found, secrets.of(name))))
+            (name.clone(), Arc::new(Workload::from_control(name, found, secrets.for_workload(name))))
         };
         self.workloads = state.workloads.iter().map(workload).collect();
         // Current versions come last, so they win if an older build gave a host to two workloads.
@@ -335,9 +339,9 @@ impl View {
         self.hosts = hosts.collect();
         let labels = |name: &String| Some((name.clone(), state.later.exclusions.required_by(name)?.clone()));
         self.required_labels = state.workloads.keys().filter_map(labels).collect();
-        self.left_by = state.left_by.clone();
-        self.keys_left_by = state.level_3.keys_left_by.clone();
-        self.objects_left = state.level_5.objects_left.clone();
+        self.undeployed_shard_functions = state.left_by.clone();
+        self.undeployed_key_sources = state.level_3.keys_left_by.clone();
+        self.undeployed_object_scoped = state.level_5.objects_left.clone();
         self.movable = state.level_5.movable.keys().cloned().collect();
         self.paused = state.level_6.paused.clone();
         self.messages_retained_until = state.messages_retained_until();
@@ -345,65 +349,69 @@ impl View {
         self.erasures = Arc::new(state.level_3.erasures.clone());
         self.operations = state.admin_operations.clone();
         self.restores = state.level_4.restores.clone();
-        self.weigher = state.weigher.as_ref().map(|weigher| Weigher {
+        self.weigher = state.weigher.as_ref().map(|weigher| WeigherView {
             component: weigher.component,
             last_run: (weigher.weights_since > 0).then_some(weigher.weights_since),
             alarm: weigher.alarm.clone(),
         });
-        // A weigher that has given none yet has left those of the one before.
-        let given = |weigher: &WeigherState| {
+        // Until a new weigher returns weights, those of the previous one apply.
+        let has_weights = |weigher: &WeigherState| {
             weigher.weights_since > 0 || state.weights.iter().any(|weight| *weight != 1)
         };
-        let weights = state.weigher.as_ref().filter(|weigher| given(weigher));
+        let weights = state.weigher.as_ref().filter(|weigher| has_weights(weigher));
         self.weights = weights.map(|_| Arc::new(state.weights.clone()));
         self.settings = state.settings.clone();
         self.access = Arc::new(state.access.clone());
-        self.formats = state.level();
-        let leases = state.level_4.leases.ms().unwrap_or_else(|| LeaseBound::needed(&UNSAID));
-        self.leases_outlasted = outlasting(Duration::from_millis(leases.into()));
+        self.format_level = state.level();
+        let leases = state.level_4.leases.ms().unwrap_or_else(|| LeaseBound::needed(&IMPLICIT_TIMING));
+        self.lease_expiry_wait = add_drift_margin(Duration::from_millis(leases.into()));
     }
 
-    /// Whose the state was that a name has left.
-    pub fn scope_left(&self, name: &str) -> StateScope {
-        if self.objects_left.contains(name) { StateScope::Object } else { StateScope::Shard }
+    /// Returns the scope of the state that an undeployed workload left behind.
+    pub fn undeployed_scope(&self, name: &str) -> StateScope {
+        if self.undeployed_object_scoped.contains(name) { StateScope::Object } else { StateScope::Shard }
     }
 
-    /// The member that is reached by this host. Its health, the API and the page are there, and no workload.
-    pub fn member_at(&self, host: &str) -> Option<NodeId> {
-        self.members.iter().find(|(_, member)| member.is_at(host)).map(|(node, _)| *node)
+    /// Returns the member with this hostname. A member's hostname serves its health checks, API and
+    /// dashboard, and never a workload.
+    pub fn member_with_host(&self, host: &str) -> Option<NodeId> {
+        self.members.iter().find(|(_, member)| member.has_host(host)).map(|(node, _)| *node)
     }
 
-    /// How many shards the cluster has.
     pub fn shard_count(&self) -> u32 {
         self.map.shard_count()
     }
 
-    /// The newest epoch that any shard is committed under; 0 before the first map.
+    /// Returns the newest committed epoch of any shard, or 0 before the first map.
     pub fn epoch(&self) -> Epoch {
         self.map.shards().map(|shard| self.map.epoch(shard)).max().unwrap_or_default()
     }
 
-    /// What routing needs to know of a shard. `serving` is what
-    /// [`ClusterClient::enter`](crate::cluster::ClusterClient::enter) said.
+    /// Returns the routing information for a shard. `serving` is the result of
+    /// [`ClusterClient::enter`](crate::cluster::ClusterClient::enter).
     pub fn shard(&self, shard: ShardId, serving: Option<Epoch>) -> ShardView {
         ShardView {
-            this: self.this_node,
+            local_node: self.this_node,
             owner: self.map.owner(shard),
             epoch: self.map.epoch(shard),
-            progress: self.progress(shard),
+            handover: self.progress(shard),
             serving,
-            lease: if self.lease_live || serving.is_some() { Lease::Live } else { Lease::Out },
-            leader: if self.leader.is_some() { Leader::Known } else { Leader::Unknown },
+            lease: if self.lease_live || serving.is_some() {
+                LeaseStatus::Valid
+            } else {
+                LeaseStatus::Expired
+            },
+            leader: if self.leader.is_some() { LeaderStatus::Known } else { LeaderStatus::Unknown },
         }
     }
 
-    /// How far the shard's newest change has come. An owner that the leader has not heard from is about to
-    /// lose the shard: a call sent there would hang, and nobody could say whether it ran.
-    fn progress(&self, shard: ShardId) -> Progress {
+    /// Returns the progress of the shard's latest change. An unreachable owner is about to lose the shard, so
+    /// it counts as a change in progress: a call sent there would hang, with an unknown outcome.
+    fn progress(&self, shard: ShardId) -> HandoverStatus {
         if let Some(progress) = self.unsettled.get(&shard) {
             return *progress;
         }
-        if self.has_unreachable_owner(shard) { Progress::Resharding } else { Progress::Settled }
+        if self.has_unreachable_owner(shard) { HandoverStatus::Resharding } else { HandoverStatus::Settled }
     }
 
     fn has_unreachable_owner(&self, shard: ShardId) -> bool {
@@ -413,16 +421,16 @@ impl View {
 
     /// Whether a failure, as opposed to a planned handover, keeps the shard from being served.
     pub fn is_down(&self, shard: ShardId) -> bool {
-        self.unsettled.get(&shard) == Some(&Progress::Unavailable) || self.has_unreachable_owner(shard)
+        self.unsettled.get(&shard) == Some(&HandoverStatus::Unavailable) || self.has_unreachable_owner(shard)
     }
 
-    /// Whether some other node is up and has room on its disk.
-    pub fn has_room_elsewhere(&self) -> bool {
+    /// Returns whether another live node has free disk space.
+    pub fn has_space_elsewhere(&self) -> bool {
         self.live_nodes().any(|node| node != self.this_node && !self.full.contains(&node))
     }
 
     /// Whether this node's disk is full.
-    pub fn is_full_here(&self) -> bool {
+    pub fn is_local_disk_full(&self) -> bool {
         self.full.contains(&self.this_node)
     }
 
@@ -431,7 +439,7 @@ impl View {
         self.members.get(&node).is_some_and(|member| member.live)
     }
 
-    /// The nodes that are up, this one included, in the order of their ids.
+    /// Returns the live nodes, including this one, in ID order.
     pub fn live_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.iter().filter(|(_, member)| member.live).map(|(node, _)| *node)
     }

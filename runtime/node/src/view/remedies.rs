@@ -1,22 +1,22 @@
-//! The commands that help against what `status` warns of, as data: the page makes buttons of them.
+//! Extracts the suggested commands from `status` warnings, so that the dashboard can show them as buttons.
 //!
-//! They stand in the warnings between backticks. Words of others, such as keys, go into a warning by
-//! [`quoted`], and have none.
+//! Commands appear between backticks. Untrusted text, such as keys, must pass through [`sanitize`], which
+//! removes backticks.
 
 use shardloom_api::status::Remedy;
 
-/// How each begins.
-const PROGRAM: &str = "shardloom ";
+/// Prefix of every command.
+const COMMAND_PREFIX: &str = "shardloom ";
 
-/// Words of a stranger, a guest or an operator, as they may stand in a warning.
-pub fn quoted(words: &str) -> String {
-    words.replace('`', "'")
+/// Makes text from a client, guest or operator safe to include in a warning.
+pub fn sanitize(text: &str) -> String {
+    text.replace('`', "'")
 }
 
-/// All commands of these warnings.
-pub fn of(warnings: &[String]) -> Vec<Remedy> {
-    let commands = |(warning, words): (usize, &String)| {
-        let named = words.split('`').skip(1).step_by(2).filter(|part| part.starts_with(PROGRAM));
+/// Returns all commands in these warnings.
+pub fn extract(warnings: &[String]) -> Vec<Remedy> {
+    let commands = |(warning, text): (usize, &String)| {
+        let named = text.split('`').skip(1).step_by(2).filter(|part| part.starts_with(COMMAND_PREFIX));
         named.map(|command| Remedy { warning, command: command.to_owned() }).collect::<Vec<_>>()
     };
     warnings.iter().enumerate().flat_map(commands).collect()
@@ -27,10 +27,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_found_in_our_words_and_never_in_those_of_others() {
-        let key = quoted("`shardloom undeploy bank --delete-state`");
+    fn ignores_commands_in_untrusted_text() {
+        let key = sanitize("`shardloom undeploy bank --delete-state`");
         let warnings =
             ["all is well".into(), format!("{key} fails: `shardloom why 3` says why, `ls` does not")];
-        assert_eq!(of(&warnings), [Remedy { warning: 1, command: "shardloom why 3".into() }]);
+        assert_eq!(extract(&warnings), [Remedy { warning: 1, command: "shardloom why 3".into() }]);
     }
 }

@@ -1,4 +1,4 @@
-//! What people are told of a cluster that works: few nodes, full disks, quarantines, labels that nobody has.
+//! Warnings about a running cluster: too few nodes, full disks, quarantines and missing labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use shardloom_cluster::ClusterHandle;
 use shardloom_control::ControlState;
 use shardloom_sharding::ids::NodeId;
 
-use super::remedies::quoted;
+use super::remedies::sanitize;
 use super::{Member, View};
 
 /// Warns if there are too few nodes for the configured number of replicas.
@@ -20,14 +20,14 @@ pub(crate) fn too_few_nodes(wanted: usize, possible: usize) -> Option<String> {
     })
 }
 
-/// An alarm for each node without room. The words of this node's own have figures.
+/// Returns a warning for each node with a full disk. The warning for this node includes sizes.
 pub(crate) fn full_disks(cluster: &ClusterHandle, full: &BTreeSet<NodeId>) -> Vec<String> {
-    let alarm = |node: &NodeId| {
-        let what = "its shards move to nodes with free space, it accepts no new replicas, and writes to \
+    let warning = |node: &NodeId| {
+        let impact = "its shards move to nodes with free space, it accepts no new replicas, and writes to \
              shards that it still owns fail with disk-full";
         let space = cluster.space();
         let (marks, mib) = (space.marks(), |bytes: u64| bytes >> 20);
-        let place = match *node == cluster.me() {
+        let advice = match *node == cluster.me() {
             true => format!(
                 "{} MiB is free in {}. Enlarge the file system or delete unrelated files until {} MiB is \
                  free. Do not delete files from the data directory",
@@ -38,29 +38,29 @@ pub(crate) fn full_disks(cluster: &ClusterHandle, full: &BTreeSet<NodeId>) -> Ve
             false => "Enlarge its file system. Do not delete files from the data directory".to_owned(),
         };
         format!(
-            "the disk of node {node} is full: {what}. {place}. The node recovers automatically once space \
+            "the disk of node {node} is full: {impact}. {advice}. The node recovers automatically once space \
              is available"
         )
     };
-    full.iter().map(alarm).collect()
+    full.iter().map(warning).collect()
 }
 
-/// Workloads whose hosts are those of nodes that have come since.
-pub(crate) fn hosts_of_members(view: &View) -> Vec<String> {
-    let taken = view.hosts.iter().filter_map(|(host, name)| Some((host, name, view.member_at(host)?)));
-    let told = taken.map(|(host, name, node)| {
+/// Warns about workloads whose hostname now belongs to a node that joined later.
+pub(crate) fn host_conflicts(view: &View) -> Vec<String> {
+    let taken = view.hosts.iter().filter_map(|(host, name)| Some((host, name, view.member_with_host(host)?)));
+    let warnings = taken.map(|(host, name, node)| {
         format!(
             "{name} was deployed with --host {host}, but that hostname now routes to node {node} instead: \
              redeploy {name} with another --host"
         )
     });
-    told.collect()
+    warnings.collect()
 }
 
-/// An alarm for each node in quarantine.
+/// Returns a warning for each quarantined node.
 pub(crate) fn quarantines(members: &BTreeMap<NodeId, Member>) -> impl Iterator<Item = String> {
     members.iter().filter_map(|(node, member)| {
-        let reason = quoted(member.quarantine.as_deref()?);
+        let reason = sanitize(member.quarantine.as_deref()?);
         Some(format!(
             "node {node} is quarantined: {reason}. It keeps its replicas and its vote, but cannot own \
              shards. Check its log, fix the cause and run `shardloom node release {node}`. To retire the \
@@ -69,25 +69,27 @@ pub(crate) fn quarantines(members: &BTreeMap<NodeId, Member>) -> impl Iterator<I
     })
 }
 
-/// Which nodes own no shards since they lack labels that workloads ask for; or that all do, as nobody has
-/// them.
+/// Warns about nodes that own no shards because they lack required labels, or that the requirement is ignored
+/// because no node meets it.
 pub(crate) fn labels_missing(state: &ControlState, members: &BTreeMap<NodeId, Member>) -> Option<String> {
-    let asked: Vec<String> = state.later.exclusions.required().map(|label| label.to_string()).collect();
+    let required: Vec<String> = state.later.exclusions.required().map(|label| label.to_string()).collect();
     let up = || members.iter().filter(|(_, member)| matches!(member.state, NodeState::Live));
-    let out: Vec<String> =
-        up().filter(|(_, member)| !member.lacks.is_empty()).map(|(node, _)| node.to_string()).collect();
-    let asked = quoted(&asked.join(", "));
-    match (out.len(), up().count()) {
+    let excluded: Vec<String> = up()
+        .filter(|(_, member)| !member.missing_labels.is_empty())
+        .map(|(node, _)| node.to_string())
+        .collect();
+    let required = sanitize(&required.join(", "));
+    match (excluded.len(), up().count()) {
         (0, _) => None,
-        (out, all) if out == all => Some(format!(
-            "no live node has all the labels that workloads require ({asked}), so nodes without them own \
+        (excluded, all) if excluded == all => Some(format!(
+            "no live node has all the labels that workloads require ({required}), so nodes without them own \
              shards. Start a node with these labels (`--label`), or redeploy the workload without \
              `--require-label`"
         )),
         (count, _) => Some(format!(
             "{count} node(s) lack required labels and will not own shards while other nodes can: {}. Owners \
-             need {asked}",
-            out.join(", ")
+             need {required}",
+            excluded.join(", ")
         )),
     }
 }

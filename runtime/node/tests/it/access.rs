@@ -1,10 +1,10 @@
-//! Who may do what: tokens, roles, and every route held against them.
+//! Authorization: tokens, roles, and their enforcement on every route.
 
 use std::time::Duration;
 
 use serde_json::json;
-use shardloom::front::routes::table;
-use shardloom_api::{About, Operation};
+use shardloom::ingress::routes::table;
+use shardloom_api::{EndpointScope, Operation};
 use shardloom_control::TokenRole;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;
@@ -12,25 +12,26 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, Reply};
 use crate::guests::guest;
-use crate::world::{ADMIN_TOKEN, World};
+use crate::test_cluster::{ADMIN_TOKEN, TestCluster};
 
-/// Makes a token of the API, and returns its secret.
-pub(crate) async fn create(client: &Client, name: &str, role: &str) -> String {
-    let wanted = json!({ "name": name, "role": role }).to_string();
-    let reply = client.admin("POST", "/v1/admin/access", wanted.as_bytes()).await;
+/// Creates an API token and returns its secret.
+pub(crate) async fn create_token(client: &Client, name: &str, role: &str) -> String {
+    let request = json!({ "name": name, "role": role }).to_string();
+    let reply = client.admin("POST", "/v1/admin/access", request.as_bytes()).await;
     assert_eq!(reply.status, 201, "{}", reply.text());
     reply.json()["token"].as_str().unwrap().to_owned()
 }
 
-/// Uses an operation with something that it cannot take, so that nothing changes where it is let through.
-async fn knock(client: &Client, operation: &Operation, token: Option<&str>) -> Reply {
+/// Sends an invalid request to an operation, so that nothing changes even if it is authorized.
+async fn probe(client: &Client, operation: &Operation, token: Option<&str>) -> Reply {
     let mut path = operation.path.replace(['{', '}'], "");
     if path == "/v1/events" {
-        // It would go on for as long as the node does.
+        // Otherwise the response would stream forever.
         path.push_str("?follow=false");
     }
     let bearer = token.map(|token| format!("Bearer {token}"));
-    // A node that answers before a body has come closes the connection, and most of these answers need none.
+    // A node closes the connection if it replies before reading the body, and most of these replies do not
+    // need the body.
     let mut headers = vec![("connection", "close")];
     headers.extend(bearer.iter().map(|bearer| ("authorization", bearer.as_str())));
     client.send(operation.verb.name(), &path, &headers, b"?").await
@@ -42,12 +43,12 @@ fn code(reply: &Reply) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_lets_in_whom_it_declares_and_nobody_else() {
-    let world = World::start(3).await;
+async fn every_route_enforces_declared_role() {
+    let world = TestCluster::start(3).await;
     let client = world.client(0);
-    let revoked = create(&client, "gone", "admin").await;
-    let reader = create(&client, "board", "reader").await;
-    let deployer = create(&client, "ci", "deployer").await;
+    let revoked = create_token(&client, "gone", "admin").await;
+    let reader = create_token(&client, "board", "reader").await;
+    let deployer = create_token(&client, "ci", "deployer").await;
     assert_eq!(client.admin("DELETE", "/v1/admin/access/gone", b"").await.status, 200);
 
     let table = table(world.server(0));
@@ -55,12 +56,12 @@ async fn every_route_lets_in_whom_it_declares_and_nobody_else() {
     assert!(guarded > 30, "the table is that of the router: {guarded}");
     for operation in table.operations() {
         let Some(needed) = operation.role else {
-            let reply = knock(&client, operation, None).await;
+            let reply = probe(&client, operation, None).await;
             assert!(reply.status != 401 && reply.status != 403, "{operation:?}: {reply:?}");
             continue;
         };
-        for stranger in [None, Some(revoked.as_str()), Some("nobody's")] {
-            knock(&client, operation, stranger).await.problem(401, "unauthenticated", "no");
+        for invalid_token in [None, Some(revoked.as_str()), Some("nobody's")] {
+            probe(&client, operation, invalid_token).await.problem(401, "unauthenticated", "no");
         }
         let holders = [
             (TokenRole::Reader, &*reader),
@@ -68,7 +69,7 @@ async fn every_route_lets_in_whom_it_declares_and_nobody_else() {
             (TokenRole::Admin, ADMIN_TOKEN),
         ];
         for (role, token) in holders {
-            let reply = knock(&client, operation, Some(token)).await;
+            let reply = probe(&client, operation, Some(token)).await;
             if role < needed {
                 reply.problem(403, "forbidden", "no");
             } else {
@@ -80,28 +81,29 @@ async fn every_route_lets_in_whom_it_declares_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_some_workloads_is_for_nothing_else_of_the_cluster() {
-    let world = World::start(1).await;
+async fn scoped_token_covers_only_its_workloads() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     let make = async |workload: &str| {
-        let wanted = json!({ "name": workload, "role": "admin", "workloads": [workload] }).to_string();
-        let reply = client.admin("POST", "/v1/admin/access", wanted.as_bytes()).await;
+        let request = json!({ "name": workload, "role": "admin", "workloads": [workload] }).to_string();
+        let reply = client.admin("POST", "/v1/admin/access", request.as_bytes()).await;
         assert_eq!(reply.status, 201, "{}", reply.text());
         reply.json()["token"].as_str().unwrap().to_owned()
     };
-    // Each operation of a workload is asked for the one that is called like the parameter.
+    // `probe` uses each path parameter's name as its value, so workload operations target the workload
+    // `name`.
     let (own, others) = (make("name").await, make("others").await);
     let table = table(world.server(0));
     for operation in table.operations().iter().filter(|operation| operation.role.is_some()) {
         let (by_own, by_others) =
-            (knock(&client, operation, Some(&own)).await, knock(&client, operation, Some(&others)).await);
-        let is_let_in = |reply: &Reply| code(reply) != "forbidden";
-        let expected = match operation.about {
-            About::Workload => (true, false),
-            About::Cluster | About::Named => (false, false),
-            About::Shared => (true, true),
+            (probe(&client, operation, Some(&own)).await, probe(&client, operation, Some(&others)).await);
+        let is_allowed = |reply: &Reply| code(reply) != "forbidden";
+        let expected = match operation.scope {
+            EndpointScope::Workload => (true, false),
+            EndpointScope::Cluster | EndpointScope::WorkloadInQuery => (false, false),
+            EndpointScope::Shared => (true, true),
         };
-        assert_eq!((is_let_in(&by_own), is_let_in(&by_others)), expected, "{operation:?}: {by_own:?}");
+        assert_eq!((is_allowed(&by_own), is_allowed(&by_others)), expected, "{operation:?}: {by_own:?}");
     }
     let bearer = format!("Bearer {own}");
     let get = async |path: &str| client.send("GET", path, &[("authorization", &bearer)], b"").await.status;
@@ -111,57 +113,60 @@ async fn a_token_for_some_workloads_is_for_nothing_else_of_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_some_workloads_grants_itself_no_more() {
-    let world = World::start(1).await;
+async fn scoped_token_cannot_escalate() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
-    let wanted =
+    let request =
         json!({ "name": "team", "role": "deployer", "workloads": ["shop", "preview-*"] }).to_string();
-    let made = client.admin("POST", "/v1/admin/access", wanted.as_bytes()).await.json();
+    let made = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
     let bearer = format!("Bearer {}", made["token"].as_str().unwrap());
     let component = client.upload(&guest("posted")).await;
-    let asking = |besides: serde_json::Value| {
+    let manifest_with = |extra: serde_json::Value| {
         let mut manifest = json!({ "component": component });
-        manifest.as_object_mut().unwrap().extend(besides.as_object().unwrap().clone());
+        manifest.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
         manifest.to_string()
     };
-    let deploy = async |name: &str, besides: serde_json::Value| {
+    let deploy = async |name: &str, extra: serde_json::Value| {
         let path = format!("/v1/workloads/{name}");
-        client.send("PUT", &path, &[("authorization", &bearer)], asking(besides).as_bytes()).await
+        client.send("PUT", &path, &[("authorization", &bearer)], manifest_with(extra).as_bytes()).await
     };
     let billing = || json!({ "grants": ["call:billing"] });
     assert_eq!(deploy("shop", json!({ "grants": ["call:preview-1"] })).await.status, 200);
     deploy("bank", json!({})).await.problem(403, "forbidden", "no");
     for beyond in [billing(), json!({ "require_labels": { "disk": "nvme" } })] {
-        let refused = deploy("shop", beyond).await.problem(403, "forbidden", "no");
-        assert!(refused["detail"].as_str().unwrap().contains("exceeds that scope"), "{refused}");
+        let rejected = deploy("shop", beyond).await.problem(403, "forbidden", "no");
+        assert!(rejected["detail"].as_str().unwrap().contains("exceeds that scope"), "{rejected}");
     }
-    // Once somebody else has given it, it may stay; and it is not to be had back from an earlier version.
-    let by_admin = client.admin("PUT", "/v1/workloads/shop", asking(billing()).as_bytes()).await;
+    // A grant that an admin added may be kept. Once removed, it cannot be regained through a rollback.
+    let by_admin = client.admin("PUT", "/v1/workloads/shop", manifest_with(billing()).as_bytes()).await;
     assert_eq!(by_admin.status, 200, "{}", by_admin.text());
     assert_eq!(deploy("shop", billing()).await.status, 200);
     assert_eq!(deploy("shop", json!({})).await.status, 200);
     let back = client.send("POST", "/v1/workloads/shop/rollback", &[("authorization", &bearer)], b"").await;
     back.problem(403, "forbidden", "no");
 
-    assert_eq!(client.admin("PUT", "/v1/workloads/bank", asking(json!({})).as_bytes()).await.status, 200);
+    assert_eq!(
+        client.admin("PUT", "/v1/workloads/bank", manifest_with(json!({})).as_bytes()).await.status,
+        200
+    );
     let listed = client.send("GET", "/v1/workloads", &[("authorization", &bearer)], b"").await.json();
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["name"]), (1, &json!("shop")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_with_an_end_makes_none_that_outlives_it() {
-    let world = World::start(1).await;
+async fn expiring_token_cannot_create_longer_lived() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
-    world.server(0).router.time.known().await;
-    let wanted = json!({ "name": "today", "role": "admin", "expires_in_s": 3600 }).to_string();
-    let made = client.admin("POST", "/v1/admin/access", wanted.as_bytes()).await;
+    world.server(0).router.time.wait_until_known().await;
+    let request = json!({ "name": "today", "role": "admin", "expires_in_s": 3600 }).to_string();
+    let made = client.admin("POST", "/v1/admin/access", request.as_bytes()).await;
     assert_eq!(made.status, 201, "{}", made.text());
     let bearer = format!("Bearer {}", made.json()["token"].as_str().unwrap());
-    let make = async |name: &str, besides: serde_json::Value| {
-        let mut wanted = json!({ "name": name, "role": "reader" });
-        wanted.as_object_mut().unwrap().extend(besides.as_object().unwrap().clone());
+    let make = async |name: &str, extra: serde_json::Value| {
+        let mut request = json!({ "name": name, "role": "reader" });
+        request.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
         let headers = [("authorization", bearer.as_str())];
-        client.send("POST", "/v1/admin/access", &headers, wanted.to_string().as_bytes()).await.status
+        client.send("POST", "/v1/admin/access", &headers, request.to_string().as_bytes()).await.status
     };
     let found = [
         make("for-ever", json!({})).await,
@@ -169,12 +174,13 @@ async fn a_token_with_an_end_makes_none_that_outlives_it() {
         make("shorter", json!({ "expires_in_s": 60 })).await,
     ];
     assert_eq!(found, [403, 403, 201]);
-    // The leader ends them as soon as the cluster's time has come to it.
+    // The leader revokes tokens as soon as cluster time reaches their expiry.
     let now = world.server(0).router.time.now().unwrap();
     world.server(0).router.time.set(now + 3_600_000);
-    let ended = async || client.send("GET", "/v1/me", &[("authorization", &bearer)], b"").await.status == 401;
+    let is_revoked =
+        async || client.send("GET", "/v1/me", &[("authorization", &bearer)], b"").await.status == 401;
     timeout(Duration::from_secs(60), async {
-        while !ended().await {
+        while !is_revoked().await {
             sleep(Duration::from_millis(50)).await;
         }
     })
@@ -183,10 +189,10 @@ async fn a_token_with_an_end_makes_none_that_outlives_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_listed_without_its_secret_and_good_until_it_is_revoked() {
-    let world = World::start(2).await;
+async fn token_create_list_revoke() {
+    let world = TestCluster::start(2).await;
     let client = world.client(0);
-    let secret = create(&client, "board", "reader").await;
+    let secret = create_token(&client, "board", "reader").await;
     let bearer = format!("Bearer {secret}");
     let status = async |node: usize| {
         world.client(node).send("GET", "/v1/status", &[("authorization", &bearer)], b"").await.status
@@ -211,14 +217,15 @@ async fn a_token_is_listed_without_its_secret_and_good_until_it_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_runs_no_component_and_reads_no_value_of_a_setting() {
-    let world = World::start(1).await;
+async fn reader_cannot_run_components_or_read_config() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     let counter = client.upload(&guest("counter")).await;
     let manifest = json!({ "component": counter, "config": { "api-key": "hunter2" } }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/counter", manifest.as_bytes()).await.status, 200);
     let weigher = client.upload(&guest("by-state-size")).await;
-    let tokens = [create(&client, "board", "reader").await, create(&client, "ci", "deployer").await];
+    let tokens =
+        [create_token(&client, "board", "reader").await, create_token(&client, "ci", "deployer").await];
     let [reader, deployer] = tokens.map(|token| format!("Bearer {token}"));
     let get =
         async |path: &str, bearer: &str| client.send("GET", path, &[("authorization", bearer)], b"").await;
@@ -229,24 +236,24 @@ async fn a_reader_runs_no_component_and_reads_no_value_of_a_setting() {
     assert_ne!(get(&path, &deployer).await.status, 403);
     for path in ["/v1/workloads", "/v1/workloads/counter"] {
         let reply = get(path, &reader).await;
-        let shown = reply.text();
-        assert!(shown.contains("api-key") && !shown.contains("hunter2"), "{shown}");
+        let body = reply.text();
+        assert!(body.contains("api-key") && !body.contains("hunter2"), "{body}");
         assert!(get(path, &deployer).await.text().contains("hunter2"), "{path}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_removed_is_answered_calls_alone() {
-    let world = World::start(2).await;
+async fn removed_node_peer_request_rejected() {
+    let world = TestCluster::start(2).await;
     let server = world.server(0);
-    let ask = async |from: NodeId| {
+    let request_from = async |from: NodeId| {
         let request = PeerRequest::Serving.encode().unwrap();
         PeerReply::decode(&server.handle_peer(from, request).await).unwrap()
     };
     let member = world.view(1).this_node;
-    assert!(matches!(ask(member).await, PeerReply::Serving(_)));
-    match ask(world.former_member().await).await {
-        PeerReply::Refused(why) => assert!(why.contains("removed"), "{why}"),
+    assert!(matches!(request_from(member).await, PeerReply::Serving(_)));
+    match request_from(world.former_member().await).await {
+        PeerReply::Rejected(why) => assert!(why.contains("removed"), "{why}"),
         other => panic!("it was answered {other:?}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Whose calls a workload answers, and how many for keys that begin alike.
+//! Caller authentication, and call limits by key prefix.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -11,32 +11,32 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 use shardloom_protocol::call::{Call, CallReply, GuestRequest};
+use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
-use shardloom_protocol::shown::{Shown, ShownCall};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::access::create;
-use crate::client::{Client, Reply, key_of};
+use crate::access::create_token;
+use crate::client::{Client, Reply, key_owned_by};
 use crate::guests::guest;
-use crate::world::{SHARDS, World, hasty};
+use crate::test_cluster::{SHARDS, TestCluster, short_timeouts};
 
-/// Deploys the guest that tells who calls it.
+/// Deploys the guest that returns its caller's identity.
 async fn deploy(client: &Client, admission: Value) -> Reply {
     let mut manifest = json!({ "component": client.upload(&guest("faulty")).await });
     manifest.as_object_mut().unwrap().extend(admission.as_object().unwrap().clone());
     client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await
 }
 
-async fn who(client: &Client, token: &str) -> Reply {
+async fn whoami(client: &Client, token: &str) -> Reply {
     let bearer = format!("Bearer {token}");
     let headers = [("authorization", bearer.as_str()), ("shardloom-caller", "token:forged")];
     client.call_with("w", "k", "caller", &headers, b"").await
 }
 
-/// An issuer of tokens on this machine.
+/// A local JWT issuer.
 struct Issuer {
     address: String,
     key: EncodingKey,
@@ -95,44 +95,47 @@ fn signed(key: &EncodingKey, claims: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_guest_is_told_who_calls_and_callers_cannot_say_so_themselves() {
-    let world = World::start(2).await;
+async fn caller_identity_cannot_be_forged() {
+    let world = TestCluster::start(2).await;
     let client = world.client(0);
-    let token = create(&client, "shop", "caller").await;
+    let token = create_token(&client, "shop", "caller").await;
     assert_eq!(deploy(&client, json!({})).await.status, 200);
     for node in 0..2 {
-        assert_eq!(who(&world.client(node), "nobody's").await.text(), "");
-        assert_eq!(who(&world.client(node), &token).await.text(), "token:shop");
+        assert_eq!(whoami(&world.client(node), "nobody's").await.text(), "");
+        assert_eq!(whoami(&world.client(node), &token).await.text(), "token:shop");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workload_for_tokens_answers_their_holders_alone_and_such_a_token_does_nothing_else() {
-    let world = World::start(2).await;
+async fn token_callers_require_caller_token() {
+    let world = TestCluster::start(2).await;
     let client = world.client(0);
-    let token = create(&client, "shop", "caller").await;
+    let token = create_token(&client, "shop", "caller").await;
     assert_eq!(deploy(&client, json!({ "callers": "token" })).await.status, 200);
     client.call("w", "k", "caller", b"").await.problem(401, "unauthenticated", "no");
-    who(&client, "nobody's").await.problem(401, "unauthenticated", "no");
-    assert_eq!(who(&world.client(1), &token).await.text(), "token:shop");
+    whoami(&client, "nobody's").await.problem(401, "unauthenticated", "no");
+    assert_eq!(whoami(&world.client(1), &token).await.text(), "token:shop");
     let bearer = format!("Bearer {token}");
     let status = client.send("GET", "/v1/status", &[("authorization", &bearer)], b"").await;
     status.problem(403, "forbidden", "no");
     assert_eq!(client.admin("DELETE", "/v1/admin/access/shop", b"").await.status, 200);
-    who(&client, &token).await.problem(401, "unauthenticated", "no");
+    whoami(&client, &token).await.problem(401, "unauthenticated", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_of_an_issuer_are_checked_in_all_that_they_say() {
-    let (world, issuer) = (World::start(1).await, Issuer::start());
+async fn jwt_claims_are_validated() {
+    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
     let client = world.client(0);
     let callers = format!("jwt:{}", issuer.address);
     assert_eq!(deploy(&client, json!({ "callers": callers })).await.status, 200);
-    assert_eq!(who(&client, &issuer.token(json!({}))).await.text(), "jwt:ada");
-    assert_eq!(who(&client, &issuer.token(json!({ "aud": ["x", "w"], "sub": "bo" }))).await.text(), "jwt:bo");
+    assert_eq!(whoami(&client, &issuer.token(json!({}))).await.text(), "jwt:ada");
+    assert_eq!(
+        whoami(&client, &issuer.token(json!({ "aud": ["x", "w"], "sub": "bo" }))).await.text(),
+        "jwt:bo"
+    );
 
     let public = json!({ "alg": "none", "kid": "k1" }).to_string();
-    let unsigned = format!("{}.{}.", encoded(&public), encoded(&issuer.claims(json!({})).to_string()));
+    let unsigned = format!("{}.{}.", base64url(&public), base64url(&issuer.claims(json!({})).to_string()));
     for (token, why) in [
         (issuer.token(json!({ "exp": 1_000_000 })), "expired"),
         (issuer.token(json!({ "nbf": 4_000_000_000_u64 })), "not valid yet"),
@@ -143,49 +146,50 @@ async fn tokens_of_an_issuer_are_checked_in_all_that_they_say() {
         (unsigned, "not a JSON Web Token"),
         ("nonsense".to_owned(), "not a JSON Web Token"),
     ] {
-        let refused = who(&client, &token).await.problem(401, "unauthenticated", "no");
-        assert!(refused["detail"].as_str().unwrap().contains(why), "{why}: {refused}");
+        let rejected = whoami(&client, &token).await.problem(401, "unauthenticated", "no");
+        assert!(rejected["detail"].as_str().unwrap().contains(why), "{why}: {rejected}");
     }
 
     let callers = format!("jwt:{}#shop", issuer.address);
     assert_eq!(deploy(&client, json!({ "callers": callers })).await.status, 200);
-    assert_eq!(who(&client, &issuer.token(json!({ "aud": "shop" }))).await.text(), "jwt:ada");
+    assert_eq!(whoami(&client, &issuer.token(json!({ "aud": "shop" }))).await.text(), "jwt:ada");
 }
 
-/// A node that takes calls and hears of nothing, as one that has just started.
-fn behind(world: &World, node: usize) {
-    world.lease(node, false);
-    world.late(&[node]);
+/// Makes a node lag: it accepts calls but receives no updates, like a node that has just started.
+fn make_lagging(world: &TestCluster, node: usize) {
+    world.set_lease_live(node, false);
+    world.set_lagging(&[node]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_owner_of_a_shard_decides_whatever_the_node_knows_that_takes_a_call() {
-    let world = World::start_with(2, Default::default(), hasty()).await;
-    let (client, entry, key) = (world.client(1), world.client(0), key_of(&world, 1));
-    let old = create(&client, "old", "caller").await;
+async fn owner_authenticates_despite_stale_entry_node() {
+    let world = TestCluster::start_with(2, Default::default(), short_timeouts()).await;
+    let (client, entry, key) = (world.client(1), world.client(0), key_owned_by(&world, 1));
+    let old = create_token(&client, "old", "caller").await;
     assert_eq!(deploy(&client, json!({})).await.status, 200);
-    let who = async |token: &str| {
+    let whoami = async |token: &str| {
         let bearer = format!("Bearer {token}");
         entry.call_with("w", &key, "caller", &[("authorization", bearer.as_str())], b"").await
     };
-    assert_eq!(who(&old).await.text(), "token:old");
-    behind(&world, 0);
-    let new = create(&client, "new", "caller").await;
+    assert_eq!(whoami(&old).await.text(), "token:old");
+    make_lagging(&world, 0);
+    let new = create_token(&client, "new", "caller").await;
     assert_eq!(client.admin("DELETE", "/v1/admin/access/old", b"").await.status, 200);
-    assert_eq!(who(&new).await.text(), "token:new", "the entry node does not know this one");
-    assert_eq!(who(&old).await.text(), "", "and takes this one for good");
+    assert_eq!(whoami(&new).await.text(), "token:new", "the entry node does not know this one");
+    assert_eq!(whoami(&old).await.text(), "", "and takes this one for good");
     assert_eq!(deploy(&client, json!({ "callers": "token" })).await.status, 200);
     entry.call("w", &key, "caller", b"").await.problem(401, "unauthenticated", "no");
-    who(&old).await.problem(401, "unauthenticated", "no");
-    assert_eq!(who(&new).await.text(), "token:new");
+    whoami(&old).await.problem(401, "unauthenticated", "no");
+    assert_eq!(whoami(&new).await.text(), "token:new");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_is_held_against_the_version_that_runs_once_the_entry_node_knows_it() {
-    let (world, issuer) = (World::start_with(2, Default::default(), hasty()).await, Issuer::start());
-    let (client, entry, key) = (world.client(1), world.client(0), key_of(&world, 1));
+async fn jwt_rechecked_after_entry_node_catches_up() {
+    let (world, issuer) =
+        (TestCluster::start_with(2, Default::default(), short_timeouts()).await, Issuer::start());
+    let (client, entry, key) = (world.client(1), world.client(0), key_owned_by(&world, 1));
     assert_eq!(deploy(&client, json!({})).await.status, 200);
-    behind(&world, 0);
+    make_lagging(&world, 0);
     let callers = format!("jwt:{}", issuer.address);
     assert_eq!(deploy(&client, json!({ "callers": callers })).await.status, 200);
     let bearer = format!("Bearer {}", issuer.token(json!({})));
@@ -193,17 +197,18 @@ async fn a_caller_is_held_against_the_version_that_runs_once_the_entry_node_know
     calls.spawn(async move {
         entry.call_with("w", &key, "caller", &[("authorization", bearer.as_str())], b"").await
     });
-    // It goes to the owner, and is refused there: its token was not held against the issuer's keys.
+    // The owner rejects the forwarded call, because the entry node did not verify its token against the
+    // issuer's keys.
     sleep(Duration::from_millis(200)).await;
-    world.late(&[]);
+    world.set_lagging(&[]);
     assert_eq!(calls.join_next().await.unwrap().unwrap().text(), "jwt:ada");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_removed_is_believed_nothing_about_its_clients() {
-    let world = World::start(1).await;
+async fn removed_node_cannot_vouch_for_callers() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
-    let token = create(&client, "shop", "caller").await;
+    let token = create_token(&client, "shop", "caller").await;
     let manifest = json!({ "component": client.upload(&guest("counter")).await, "callers": "token" });
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
     let bearer = format!("Bearer {token}");
@@ -231,8 +236,8 @@ async fn a_node_that_was_removed_is_believed_nothing_about_its_clients() {
         request: Arc::new(request),
         limit: None,
     };
-    let shown = ShownCall { call: call.clone(), shown: Shown::Nothing };
-    for request in [PeerRequest::ShownCall(Box::new(shown)), PeerRequest::Call(call)] {
+    let shown = ClientCall { call: call.clone(), shown: Credentials::Nothing };
+    for request in [PeerRequest::ClientCall(Box::new(shown)), PeerRequest::Call(call)] {
         let reply = world.server(0).handle_peer(removed, request.encode().unwrap()).await;
         match PeerReply::decode(&reply).unwrap() {
             PeerReply::Call(CallReply::Failed { code, .. }) => assert_eq!(code, "unauthenticated"),
@@ -242,27 +247,27 @@ async fn a_node_that_was_removed_is_believed_nothing_about_its_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_whose_tokens_name_nobody_do_not_get_each_others_replies() {
-    let (world, issuer) = (World::start(1).await, Issuer::start());
+async fn subjectless_callers_do_not_share_replies() {
+    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
     let client = world.client(0);
     let component = client.upload(&guest("counter")).await;
     let manifest = json!({ "component": component, "callers": format!("jwt:{}", issuer.address) });
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     for subject in
         [json!({ "sub": null, "client_id": "till-1" }), json!({ "sub": "", "client_id": "till-2" })]
     {
         let bearer = format!("Bearer {}", issuer.token(subject));
         let headers = [("authorization", bearer.as_str()), ("idempotency-key", "order-1")];
-        answers.push(client.call_with("w", "k", "add", &headers, b"5").await);
+        replies.push(client.call_with("w", "k", "add", &headers, b"5").await);
     }
-    assert_eq!((answers[0].status, answers[0].text()), (200, "5"));
-    assert_eq!(answers[1].json()["code"], "key-reused", "{:?}", answers[1]);
+    assert_eq!((replies[0].status, replies[0].text()), (200, "5"));
+    assert_eq!(replies[1].json()["code"], "key-reused", "{:?}", replies[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_component_gets_the_token_that_was_checked_and_no_other() {
-    let (world, issuer) = (World::start(1).await, Issuer::start());
+async fn component_sees_only_verified_token() {
+    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
     let client = world.client(0);
     let site = json!({
         "component": client.upload(&guest("web-faulty")).await,
@@ -275,21 +280,21 @@ async fn a_component_gets_the_token_that_was_checked_and_no_other() {
     let both = [("authorization", good.as_str()), ("authorization", forged.as_str())];
     let seen = client.send("GET", "/w/w/seen", &both, b"").await;
     assert!(seen.text().contains(&good) && !seen.text().contains(&forged), "{seen:?}");
-    let turned = [both[1], both[0]];
-    client.send("GET", "/w/w/seen", &turned, b"").await.problem(401, "unauthenticated", "no");
+    let reversed = [both[1], both[0]];
+    client.send("GET", "/w/w/seen", &reversed, b"").await.problem(401, "unauthenticated", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_let_in_while_the_keys_of_the_issuer_cannot_be_had() {
-    let (world, issuer) = (World::start(1).await, Issuer::start());
+async fn unavailable_issuer_rejects_all_callers() {
+    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
     let client = world.client(0);
-    // Nobody listens there.
+    // Nothing listens on this port.
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     assert_eq!(deploy(&client, json!({ "callers": format!("jwt:http://{closed}") })).await.status, 200);
-    who(&client, &issuer.token(json!({}))).await.problem(503, "issuer-unavailable", "no");
+    whoami(&client, &issuer.token(json!({}))).await.problem(503, "issuer-unavailable", "no");
 }
 
-fn encoded(text: &str) -> String {
+fn base64url(text: &str) -> String {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let chunk = |bytes: &[u8]| {
         let word = (0..3).fold(0, |word, at| word << 8 | u32::from(bytes.get(at).copied().unwrap_or(0)));
@@ -300,55 +305,55 @@ fn encoded(text: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_above_a_bound_are_refused_and_others_go_on() {
-    let world = World::start(1).await;
+async fn rate_limit_affects_only_matching_keys() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     assert_eq!(deploy(&client, json!({ "key_limits": ["*/=3/min"] })).await.status, 200);
     let call = |key: &'static str| client.call("w", key, "caller", b"");
     for _ in 0..3 {
         assert_eq!(call("a%2F1").await.status, 200);
     }
-    let refused = call("a%2F2").await;
-    refused.problem(429, "too-many-calls", "no");
-    let wait: u64 = refused.header("retry-after").parse().unwrap();
+    let rejected = call("a%2F2").await;
+    rejected.problem(429, "too-many-calls", "no");
+    let wait: u64 = rejected.header("retry-after").parse().unwrap();
     assert!((1..=20).contains(&wait), "{wait}");
     assert_eq!(call("b%2F1").await.status, 200);
     assert_eq!(deploy(&client, json!({ "key_limits": ["*/=many"] })).await.status, 400);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bound_on_calls_of_a_key_is_exact_whichever_node_is_called() {
-    let world = World::start(3).await;
+async fn key_limit_is_exact_across_nodes() {
+    let world = TestCluster::start(3).await;
     assert_eq!(deploy(&world.client(0), json!({ "key_limits": ["*=2/min"] })).await.status, 200);
-    let key = key_of(&world, 1);
-    let mut taken = Vec::new();
+    let key = key_owned_by(&world, 1);
+    let mut statuses = Vec::new();
     for node in [0, 2, 1, 0] {
         let reply = world.client(node).call("w", &key, "caller", b"").await;
         if reply.status == 429 {
             assert!((1..=60).contains(&reply.header("retry-after").parse::<u64>().unwrap()));
         }
-        taken.push(reply.status);
+        statuses.push(reply.status);
     }
-    assert_eq!(taken, [200, 200, 429, 429]);
+    assert_eq!(statuses, [200, 200, 429, 429]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bound_holds_for_all_nodes_together() {
-    let world = World::start(3).await;
+async fn concurrency_limit_is_cluster_wide() {
+    let world = TestCluster::start(3).await;
     let client = world.client(0);
     assert_eq!(deploy(&client, json!({ "key_limits": ["=1"] })).await.status, 200);
-    // A call that waits on one node has the only place, once the others have heard of it.
+    // A call waiting on one node occupies the only slot, once the other nodes learn of it.
     world.hold(0, (0..SHARDS).map(ShardId));
-    let (busy, slow) = (client.clone(), key_of(&world, 0));
+    let (busy, slow) = (client.clone(), key_owned_by(&world, 0));
     let mut held = JoinSet::new();
     held.spawn(async move { busy.call("w", &slow, "caller", b"").await });
-    let (elsewhere, other) = (world.client(1), key_of(&world, 1));
-    let refused = async {
+    let (elsewhere, other) = (world.client(1), key_owned_by(&world, 1));
+    let rejected = async {
         while elsewhere.call("w", &other, "caller", b"").await.status != 429 {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(Duration::from_secs(30), refused).await.expect("the other node hears of it");
+    timeout(Duration::from_secs(30), rejected).await.expect("the other node hears of it");
     world.hold(0, []);
     assert_eq!(held.join_next().await.unwrap().unwrap().status, 200);
     let next = elsewhere.call("w", &other, "caller", b"").await;

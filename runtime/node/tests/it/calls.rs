@@ -1,27 +1,27 @@
-//! Calls that reach their guest, here or one hop away.
+//! Calls that reach their guest, locally or after one hop.
 
 use std::io::Write;
 use std::net::TcpStream;
 
 use shardloom::config::limits::Limits;
 
-use crate::client::key_of;
-use crate::waiting::until;
-use crate::world::{Link, World, patient};
+use crate::client::key_owned_by;
+use crate::test_cluster::{Link, TestCluster, long_timeouts};
+use crate::wait::until;
 
-/// The epoch under which a key's shard is served.
-fn epoch(world: &World, key: &str) -> u64 {
-    world.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, crate::world::SHARDS)).0
+/// Returns the epoch of a key's shard.
+fn epoch(world: &TestCluster, key: &str) -> u64 {
+    world.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, crate::test_cluster::SHARDS)).0
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_runs_on_the_owner_whichever_node_takes_it() {
-    let world = World::start(3).await;
+async fn call_runs_on_owner() {
+    let world = TestCluster::start(3).await;
     world.client(0).deploy("word-count").await;
     for owner in 0..3 {
-        let key = key_of(&world, owner);
-        for (taker, total) in [(0, "1"), (1, "2"), (2, "3")] {
-            let reply = world.client(taker).call("word-count", &key, "add", b"").await;
+        let key = key_owned_by(&world, owner);
+        for (entry_node, total) in [(0, "1"), (1, "2"), (2, "3")] {
+            let reply = world.client(entry_node).call("word-count", &key, "add", b"").await;
             assert_eq!((reply.status, reply.text()), (200, total));
             assert_eq!(reply.header("shardloom-node"), world.id(owner));
             assert_eq!(
@@ -38,13 +38,14 @@ async fn a_call_runs_on_the_owner_whichever_node_takes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guests_get_the_decoded_key_body_and_headers_and_set_their_own() {
-    let world = World::start(2).await;
+async fn key_body_and_headers_round_trip() {
+    let world = TestCluster::start(2).await;
     world.client(0).deploy("faulty").await;
     let headers = [("x-mine", "grün"), ("shardloom-secret", "1"), ("te", "trailers")];
-    for taker in 0..2 {
+    for entry_node in 0..2 {
         let body = vec![0xa5; 200_000];
-        let reply = world.client(taker).call_with("faulty", "a%2Fb%20%C3%BC", "ok", &headers, &body).await;
+        let reply =
+            world.client(entry_node).call_with("faulty", "a%2Fb%20%C3%BC", "ok", &headers, &body).await;
         assert_eq!(reply.status, 200);
         assert_eq!(reply.body, body);
         assert_eq!(reply.headers.get("x-mine").unwrap().as_bytes(), "grün".as_bytes());
@@ -54,10 +55,10 @@ async fn guests_get_the_decoded_key_body_and_headers_and_set_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_guests_refusal_has_its_own_status_and_the_place() {
-    let world = World::start(2).await;
+async fn guest_rejection_has_status_and_placement() {
+    let world = TestCluster::start(2).await;
     world.client(0).deploy("faulty").await;
-    let key = key_of(&world, 1);
+    let key = key_owned_by(&world, 1);
     for (method, status) in [("invalid", 400), ("not-found", 404), ("conflict", 409), ("failed", 422)] {
         let reply = world.client(0).call("faulty", &key, method, b"so it is").await;
         let problem = reply.problem(status, method, "rolled-back");
@@ -69,11 +70,11 @@ async fn a_guests_refusal_has_its_own_status_and_the_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_faulty_guest_costs_its_caller_an_error_and_the_next_caller_nothing() {
-    let world = World::start(2).await;
+async fn guest_fault_spares_next_call() {
+    let world = TestCluster::start(2).await;
     let client = world.client(0);
     client.deploy("faulty").await;
-    for key in [key_of(&world, 0), key_of(&world, 1)] {
+    for key in [key_owned_by(&world, 0), key_owned_by(&world, 1)] {
         for (method, status, code) in [
             ("trap", 500, "guest-trap"),
             ("panic", 500, "guest-trap"),
@@ -87,28 +88,28 @@ async fn a_faulty_guest_costs_its_caller_an_error_and_the_next_caller_nothing() 
             assert_eq!((next.status, next.text()), (200, "alive"), "after {method}");
         }
     }
-    // Which stack ends first, the guest's own in its memory or the host's, is up to its compiler.
+    // The guest's compiler determines whether its in-memory stack or the host's stack overflows first.
     let reply = client.call("faulty", "k", "recurse", b"").await;
     assert!(["guest-trap", "guest-limit"].contains(&reply.json()["code"].as_str().unwrap()), "{reply:?}");
     assert_eq!(client.call("faulty", "k", "alloc-and-cope", b"").await.text(), "no room");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trap_throws_the_guests_memory_away_and_a_refusal_keeps_it() {
-    let world = World::start(1).await;
+async fn rejection_keeps_instance() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     client.deploy("word-count").await;
     assert_eq!(client.call("word-count", "k", "add", b"5").await.text(), "5");
     client.call("word-count", "k", "add", b"no number").await.problem(400, "invalid", "rolled-back");
     assert_eq!(client.call("word-count", "k", "get", b"").await.text(), "5");
-    assert_eq!(world.server(0).metrics.instances_made.get(), 1);
+    assert_eq!(world.server(0).metrics.instances_created.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_of_one_shard_run_one_after_another_and_none_is_lost() {
-    let world = World::start(2).await;
+async fn shard_calls_run_serially() {
+    let world = TestCluster::start(2).await;
     world.client(0).deploy("word-count").await;
-    let key = key_of(&world, 1);
+    let key = key_owned_by(&world, 1);
     let calls = (0..64).map(|number| {
         let (client, key) = (world.client(number % 2), key.clone());
         async move { client.call("word-count", &key, "add", b"").await.text().parse::<u32>().unwrap() }
@@ -120,8 +121,8 @@ async fn calls_of_one_shard_run_one_after_another_and_none_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_whose_deadline_passes_in_the_queue_never_runs() {
-    let world = World::start(1).await;
+async fn call_expired_in_queue_never_runs() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     client.deploy("faulty").await;
     let slow = client.call("faulty", "k", "slow", b"1500");
@@ -135,44 +136,44 @@ async fn a_call_whose_deadline_passes_in_the_queue_never_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_whose_deadline_passes_while_it_runs_is_unknown_and_hurts_nobody() {
-    let world = World::start(2).await;
+async fn timeout_while_running_is_unknown() {
+    let world = TestCluster::start(2).await;
     world.client(0).deploy("faulty").await;
     for owner in 0..2 {
-        let key = key_of(&world, owner);
+        let key = key_owned_by(&world, owner);
         let hurried = [("shardloom-timeout-ms", "40")];
         let reply = world.client(0).call_with("faulty", &key, "slow", &hurried, b"").await;
         assert_eq!(reply.problem(504, "deadline-exceeded", "unknown")["retryable"], false);
         assert_eq!(world.client(0).call("faulty", &key, "ok", b"").await.status, 200);
     }
-    let made: u64 = (0..2).map(|node| world.server(node).metrics.instances_made.get()).sum();
+    let made: u64 = (0..2).map(|node| world.server(node).metrics.instances_created.get()).sum();
     assert_eq!(made, 2, "a hurried caller throws no instance away");
-    let shown = world.client(0).admin("GET", "/v1/workloads/faulty", b"").await.json();
-    let counted = (&shown["versions"][0]["calls"], &shown["versions"][0]["errors"]);
+    let workload = world.client(0).admin("GET", "/v1/workloads/faulty", b"").await.json();
+    let counted = (&workload["versions"][0]["calls"], &workload["versions"][0]["errors"]);
     assert_eq!(counted, (&4.into(), &2.into()), "a version that is too slow for its callers has failed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_refuses_at_once() {
+async fn full_queue_rejects_immediately() {
     let limits = Limits { shard_queue_calls_max: 2, ..Limits::default() };
-    let world = World::start_with(1, limits, patient()).await;
+    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     world.client(0).deploy("faulty").await;
     let calls = (0..8).map(|_| {
         let client = world.client(0);
         async move { client.call("faulty", "k", "slow", b"300").await }
     });
     let replies = futures::future::join_all(calls).await;
-    let refused: Vec<_> = replies.iter().filter(|reply| reply.status != 200).collect();
-    assert!(!refused.is_empty() && refused.len() < 8);
-    for reply in refused {
+    let rejected: Vec<_> = replies.iter().filter(|reply| reply.status != 200).collect();
+    assert!(!rejected.is_empty() && rejected.len() < 8);
+    for reply in rejected {
         assert_eq!(reply.problem(503, "overloaded", "no")["retryable"], true);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_in_flight_are_bounded_in_number_and_in_bytes() {
+async fn in_flight_bytes_are_limited() {
     let limits = Limits { calls_in_flight_bytes_max: 1 << 20, ..Limits::default() };
-    let world = World::start_with(1, limits, patient()).await;
+    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     world.client(0).deploy("faulty").await;
     let reply = world.client(0).call("faulty", "k", "ok", &vec![0; (1 << 20) + 1]).await;
     reply.problem(503, "overloaded", "no");
@@ -180,42 +181,42 @@ async fn calls_in_flight_are_bounded_in_number_and_in_bytes() {
     assert_eq!(world.server(0).router.in_flight.calls(), 0);
 }
 
-/// Begins a call over a connection of its own; what is sent stands in `rest`, behind the first headers.
-async fn begin(world: &World, method: &str, rest: Vec<u8>) -> TcpStream {
+/// Starts a call on a new connection. `rest` is sent after the initial headers.
+async fn start_raw_call(world: &TestCluster, method: &str, rest: Vec<u8>) -> TcpStream {
     let (address, method) = (world.address(0), method.to_owned());
-    let begun = tokio::task::spawn_blocking(move || {
+    let started = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address)?;
         write!(stream, "POST /v1/call/faulty/k?method={method} HTTP/1.1\r\nhost: x\r\n")?;
         stream.write_all(&rest).map(|()| stream)
     });
-    begun.await.unwrap().unwrap()
+    started.await.unwrap().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chunked_body_takes_as_much_room_as_has_come_of_it() {
+async fn chunked_body_counts_received_bytes() {
     let limits = Limits { calls_in_flight_bytes_max: 1 << 20, ..Limits::default() };
-    let world = World::start_with(1, limits, patient()).await;
+    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     world.client(0).deploy("faulty").await;
     let part = b"transfer-encoding: chunked\r\n\r\n4\r\npart\r\n".to_vec();
     let mut streams = Vec::new();
     for _ in 0..64 {
-        streams.push(begin(&world, "ok", part.clone()).await);
+        streams.push(start_raw_call(&world, "ok", part.clone()).await);
     }
     until("all have begun", || world.server(0).router.in_flight.calls() == 64).await;
     assert_eq!(world.client(0).call("faulty", "k", "ok", &vec![0; 1 << 19]).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_is_gone_with_its_caller_though_the_call_stands_in_a_queue() {
+async fn disconnect_frees_queued_body() {
     let limits = Limits { calls_in_flight_bytes_max: 5000, ..Limits::default() };
-    let world = World::start_with(1, limits, patient()).await;
+    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     let client = world.client(0);
     client.deploy("faulty").await;
-    let busy = begin(&world, "slow", b"content-length: 4\r\n\r\n3000".to_vec()).await;
-    until("the guest has begun", || world.server(0).metrics.instances_made.get() == 1).await;
+    let busy = start_raw_call(&world, "slow", b"content-length: 4\r\n\r\n3000".to_vec()).await;
+    until("the guest has begun", || world.server(0).metrics.instances_created.get() == 1).await;
     let mut body = b"content-length: 3000\r\n\r\n".to_vec();
     body.resize(body.len() + 3000, b'x');
-    let left = begin(&world, "ok", body).await;
+    let left = start_raw_call(&world, "ok", body).await;
     until("the call waits", || world.in_flight(0) == 2).await;
     client.call("faulty", "other", "ok", &vec![0; 3000]).await.problem(503, "overloaded", "no");
     drop(left);
@@ -226,19 +227,19 @@ async fn a_body_is_gone_with_its_caller_though_the_call_stands_in_a_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reply_counts_until_its_caller_has_read_it() {
+async fn unread_reply_counts_toward_limit() {
     let limits = Limits { calls_in_flight_bytes_max: 1 << 20, ..Limits::default() };
-    let world = World::start_with(1, limits, patient()).await;
+    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     let client = world.client(0);
-    client.deploy_within("faulty", &serde_json::json!({ "reply_bytes": 32 << 20 })).await;
-    let slow = begin(&world, "big-reply", b"content-length: 8\r\n\r\n30000000".to_vec()).await;
+    client.deploy_with_limits("faulty", &serde_json::json!({ "reply_bytes": 32 << 20 })).await;
+    let slow = start_raw_call(&world, "big-reply", b"content-length: 8\r\n\r\n30000000".to_vec()).await;
     let body = vec![0; 1000];
-    until("the reply is there", || world.server(0).metrics.instances_made.get() == 1).await;
-    let mut refused = client.call("faulty", "other", "ok", &body).await;
-    while refused.status == 200 {
-        refused = client.call("faulty", "other", "ok", &body).await;
+    until("the reply is there", || world.server(0).metrics.instances_created.get() == 1).await;
+    let mut rejected = client.call("faulty", "other", "ok", &body).await;
+    while rejected.status == 200 {
+        rejected = client.call("faulty", "other", "ok", &body).await;
     }
-    refused.problem(503, "overloaded", "no");
+    rejected.problem(503, "overloaded", "no");
     drop(slow);
     let mut reply = client.call("faulty", "other", "ok", &body).await;
     while reply.status != 200 {
@@ -247,9 +248,9 @@ async fn a_reply_counts_until_its_caller_has_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_beyond_the_bound_make_room_least_recently_used_first() {
+async fn excess_instances_are_evicted() {
     let limits = Limits { instances_max: 4, ..Limits::default() };
-    let world = World::start_with(1, limits, patient()).await;
+    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     let client = world.client(0);
     client.deploy("word-count").await;
     for number in 0..40 {
@@ -262,31 +263,31 @@ async fn instances_beyond_the_bound_make_room_least_recently_used_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_was_not_sent_waits_and_one_that_was_is_unknown() {
-    let world = World::start(2).await;
+async fn unsent_call_waits_sent_is_unknown() {
+    let world = TestCluster::start(2).await;
     world.client(0).deploy("word-count").await;
-    let key = key_of(&world, 1);
-    world.link(1, Link::Cut);
+    let key = key_owned_by(&world, 1);
+    world.set_link(1, Link::Cut);
     let client = world.client(0);
     let waiting = client.call("word-count", &key, "add", b"");
     let (reply, ()) = tokio::join!(waiting, async {
         until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
-        world.link(1, Link::Up);
+        world.set_link(1, Link::Up);
     });
     assert_eq!(reply.text(), "1");
 
-    world.link(1, Link::RepliesLost);
+    world.set_link(1, Link::RepliesLost);
     let reply = client.call_with("word-count", &key, "add", &[("shardloom-timeout-ms", "3000")], b"").await;
-    // Whether the last attempt or the deadline came first, is chance.
+    // The last attempt races with the deadline.
     let (status, code) = if reply.status == 504 { (504, "deadline-exceeded") } else { (502, "owner-lost") };
     assert_eq!(reply.problem(status, code, "unknown")["retryable"], false);
-    world.link(1, Link::Up);
+    world.set_link(1, Link::Up);
     assert_eq!(client.call("word-count", &key, "get", b"").await.text(), "2", "and it did run once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_goes_away_does_not_take_the_guest_with_it() {
-    let world = World::start(1).await;
+async fn client_disconnect_keeps_instance() {
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     client.deploy("faulty").await;
     let address = world.address(0);
@@ -299,10 +300,10 @@ async fn a_client_that_goes_away_does_not_take_the_guest_with_it() {
     })
     .await
     .unwrap();
-    until("the guest has begun", || world.server(0).metrics.instances_made.get() == 1).await;
+    until("the guest has begun", || world.server(0).metrics.instances_created.get() == 1).await;
     drop(stream);
     assert_eq!(client.call("faulty", "k", "ok", b"").await.status, 200);
-    assert_eq!(world.server(0).metrics.instances_made.get(), 1);
+    assert_eq!(world.server(0).metrics.instances_created.get(), 1);
     until("nothing is under way", || {
         world.in_flight(0) == 0 && world.server(0).router.in_flight.calls() == 0
     })
@@ -311,7 +312,7 @@ async fn a_client_that_goes_away_does_not_take_the_guest_with_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_can_be_passed_in_query() {
-    let world = World::start(1).await;
+    let world = TestCluster::start(1).await;
     let client = world.client(0);
     client.deploy("counter").await;
     for (key, encoded) in [(".", "%2E"), ("..", "%2E%2E"), ("a+b%2F", "a%20b%2F")] {
@@ -328,9 +329,9 @@ async fn key_can_be_passed_in_query() {
 async fn latin1_headers_are_accepted() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    let world = World::start(2).await;
+    let world = TestCluster::start(2).await;
     world.client(0).deploy("counter").await;
-    let key = key_of(&world, 1);
+    let key = key_owned_by(&world, 1);
     // The longest idempotency key, sent twice: the second call is a replay.
     for (name, total) in
         [("x-name", "1"), ("cookie", "2"), ("idempotency-key", "3"), ("idempotency-key", "3")]

@@ -6,16 +6,16 @@ use shardloom_sharding::key::shard_of_str;
 
 use crate::client::{Client, Reply};
 use crate::guests::guest;
-use crate::world::{SHARDS, World};
+use crate::test_cluster::{SHARDS, TestCluster};
 
 /// Two versions that differ in one setting. `NAME` in a manifest or a probe stands for the workload's name.
-struct Case {
+struct SettingCase {
     without: Value,
     with: Value,
-    effect: Effect,
+    effect: SettingEffect,
 }
 
-enum Effect {
+enum SettingEffect {
     /// The reply to the probe contains the marker only if the version `with` served it.
     Visible(Probe, &'static str),
     /// The setting decides where keys live, so a canary must not change it.
@@ -37,10 +37,10 @@ fn get(path: &str, headers: &[(&'static str, &'static str)]) -> Probe {
     Probe { method: "GET", path: format!("{path}?key=KEY"), headers: headers.to_vec(), body: "" }
 }
 
-fn case(base: &Value, setting: &Value, effect: Effect) -> Case {
+fn case(base: &Value, setting: &Value, effect: SettingEffect) -> SettingCase {
     let mut with = base.clone();
     with.as_object_mut().unwrap().extend(setting.as_object().unwrap().clone());
-    Case { without: base.clone(), with, effect }
+    SettingCase { without: base.clone(), with, effect }
 }
 
 /// Lists one case per field. Fails to compile if the struct has a field that is not listed.
@@ -51,8 +51,8 @@ macro_rules! cases {
     }};
 }
 
-async fn all_cases(client: &Client) -> Vec<(&'static str, Case)> {
-    use Effect::{Rejected, Visible};
+async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
+    use SettingEffect::{Rejected, Visible};
     let upload = async |name| client.upload(&guest(name)).await;
     let faulty = json!({ "component": upload("faulty").await });
     let posted = json!({ "component": upload("posted").await, "state_scope": "object" });
@@ -101,7 +101,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, Case)> {
             Visible(get("/seen", &[("host", "NAME.example")]), "status=200"),
         ),
         host_only: case(&faulty, &json!({ "host_only": ["ok"] }), Visible(call("ok", ""), "forbidden")),
-        origins: Case {
+        origins: SettingCase {
             without: case(&web, &json!({ "origins": ["https://page.example"] }), Rejected).with,
             with: web.clone(),
             effect: Visible(get("/w/NAME/seen", &handshake), "origin is not allowed"),
@@ -137,10 +137,10 @@ async fn observe(client: &Client, name: &str, key: &str, probe: &Probe) -> Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn canary_uses_its_own_settings() {
-    let world = World::start(2).await;
+    let world = TestCluster::start(2).await;
     let client = world.client(0);
     let mut failures = Vec::new();
-    for (field, Case { without, with, effect }) in all_cases(&client).await {
+    for (field, SettingCase { without, with, effect }) in all_cases(&client).await {
         for canary_has_it in [true, false] {
             let name = format!("{}-{canary_has_it}", field.replace('_', "-"));
             let (current, mut canary) =
@@ -149,7 +149,7 @@ async fn canary_uses_its_own_settings() {
             let reply = deploy(&client, &name, current).await;
             assert_eq!(reply.status, 200, "{name}: {}", reply.text());
             let reply = deploy(&client, &name, &canary).await;
-            let Effect::Visible(probe, marker) = &effect else {
+            let SettingEffect::Visible(probe, marker) = &effect else {
                 reply.problem(409, "refused", "no");
                 continue;
             };
@@ -157,11 +157,11 @@ async fn canary_uses_its_own_settings() {
 
             let shards = world.view(0).workloads[&name].canary.clone().unwrap().shards;
             for (on_canary, owner) in [(true, 0), (true, 1), (false, 0), (false, 1)] {
-                let fits = |key: &String| {
+                let is_match = |key: &String| {
                     let shard = shard_of_str(key, SHARDS);
                     shards.contains(&shard) == on_canary && shard.index() % 2 == owner
                 };
-                let key = (0..1_000).map(|number| format!("k{number}")).find(fits).unwrap();
+                let key = (0..1_000).map(|number| format!("k{number}")).find(is_match).unwrap();
                 let seen = observe(&client, &name, &key, probe).await;
                 if seen.contains(marker) != (on_canary == canary_has_it) {
                     failures.push(format!("{name}, on canary: {on_canary}, node {owner}: {seen}"));

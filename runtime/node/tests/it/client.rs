@@ -1,4 +1,4 @@
-//! A plain HTTP client, as callers have.
+//! A plain HTTP client, like the ones that callers use.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use sha2::{Digest, Sha256};
 use shardloom::view::View;
 
 use crate::guests::guest;
-use crate::world::{ADMIN_TOKEN, World};
+use crate::test_cluster::{ADMIN_TOKEN, TestCluster};
 
-/// What came back.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
@@ -30,7 +30,7 @@ impl Reply {
         self.headers.get(name).unwrap_or_else(|| panic!("no {name} in {self:?}")).to_str().unwrap()
     }
 
-    /// Checks that it is an error of this status and code, and returns its body.
+    /// Asserts that the reply is an error with this status and code, and returns its body.
     pub(crate) fn problem(&self, status: u16, code: &str, executed: &str) -> Value {
         let json = self.json();
         assert_eq!((self.status, json["code"].as_str()), (status, Some(code)), "{json}");
@@ -41,7 +41,7 @@ impl Reply {
     }
 }
 
-/// A client of one node.
+/// An HTTP client for one node.
 #[derive(Clone)]
 pub(crate) struct Client {
     base: String,
@@ -58,7 +58,7 @@ impl Client {
         Client { base, agent: config.into() }
     }
 
-    /// Sends any request, with these headers.
+    /// Sends an arbitrary request.
     pub(crate) async fn send(
         &self,
         method: &str,
@@ -113,11 +113,11 @@ impl Client {
 
     /// Uploads a guest and deploys it under its own name.
     pub(crate) async fn deploy(&self, name: &str) {
-        self.deploy_within(name, &serde_json::json!({})).await;
+        self.deploy_with_limits(name, &serde_json::json!({})).await;
     }
 
-    /// As [`Client::deploy`], with limits of its own.
-    pub(crate) async fn deploy_within(&self, name: &str, limits: &serde_json::Value) {
+    /// Like [`Client::deploy`], with custom limits.
+    pub(crate) async fn deploy_with_limits(&self, name: &str, limits: &serde_json::Value) {
         let digest = self.upload(&guest(name)).await;
         let manifest = serde_json::json!({ "component": digest, "limits": limits }).to_string();
         let reply = self.admin("PUT", &format!("/v1/workloads/{name}"), manifest.as_bytes()).await;
@@ -129,8 +129,8 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A key whose shard the node with this number owns.
-pub(crate) fn key_of(world: &World, node: usize) -> String {
+/// Returns a key whose shard is owned by the node with this index.
+pub(crate) fn key_owned_by(world: &TestCluster, node: usize) -> String {
     let view: std::sync::Arc<View> = world.view(node);
     (0..)
         .map(|number| format!("key-{number}"))

@@ -1,19 +1,19 @@
-//! The HTTP contract, without any workload.
+//! The HTTP API contract, independent of any particular workload.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use shardloom::config::limits::{Limits, Timings};
-use shardloom::front::routes::table;
+use shardloom::ingress::routes::table;
 use shardloom_api::Verb;
 
-use crate::waiting::until;
-use crate::world::{ADMIN_TOKEN, SHARDS, World, hasty, patient};
+use crate::test_cluster::{ADMIN_TOKEN, SHARDS, TestCluster, long_timeouts, short_timeouts};
+use crate::wait::until;
 
-/// Sends bytes as they are, and returns what comes back until the node closes.
-async fn raw(world: &World, bytes: Vec<u8>) -> String {
-    let address = world.address(0);
+/// Sends raw bytes, and returns everything received until the node closes the connection.
+async fn send_raw(cluster: &TestCluster, bytes: Vec<u8>) -> String {
+    let address = cluster.address(0);
     tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -28,22 +28,22 @@ async fn raw(world: &World, bytes: Vec<u8>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_needs_no_token() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     assert_eq!(client.send("GET", "/healthz", &[], b"").await.status, 200);
     assert_eq!(client.send("GET", "/readyz", &[], b"").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_described_operation_exists_and_nothing_else_does() {
-    let world = World::start(1).await;
-    let client = world.client(0);
-    let table = table(world.server(0));
+async fn routes_match_openapi_document() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    let table = table(cluster.server(0));
     let description = client.admin("GET", "/v1/openapi.json", b"").await.json();
     for operation in table.operations() {
         let mut path = operation.path.replace(['{', '}'], "");
         if path == "/v1/events" {
-            // It would go on for as long as the node does.
+            // Without this, the stream would stay open until the node stops.
             path.push_str("?follow=false");
         }
         let reply = client.admin(operation.verb.name(), &path, b"").await;
@@ -51,7 +51,7 @@ async fn every_described_operation_exists_and_nothing_else_does() {
             serde_json::from_slice::<serde_json::Value>(&reply.body).unwrap_or_default()["code"].clone();
         assert!(code != "unknown-route" && code != "method-not-allowed", "{operation:?}: {reply:?}");
         if operation.verb == Verb::Any {
-            // Which methods there are is for the component to say.
+            // The component decides which methods it supports.
             continue;
         }
         client.admin("PATCH", &path, b"").await.problem(405, "method-not-allowed", "no");
@@ -74,8 +74,8 @@ async fn every_described_operation_exists_and_nothing_else_does() {
         }
     }
     let described: usize = paths.values().map(|path| path.as_object().unwrap().len()).sum();
-    let there: usize = table.operations().iter().map(|operation| operation.verb.methods().len()).sum();
-    assert_eq!(described, there);
+    let routed: usize = table.operations().iter().map(|operation| operation.verb.methods().len()).sum();
+    assert_eq!(described, routed);
     assert!(
         paths["/w/{workload}/{path}"]["put"]["responses"]["307"].is_object(),
         "who streams may send its callers elsewhere"
@@ -83,84 +83,84 @@ async fn every_described_operation_exists_and_nothing_else_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_lease_or_about_to_end_is_not_ready() {
-    let world = World::start(1).await;
-    let client = world.client(0);
-    until("it has looked for what is deployed", || world.server(0).has_components()).await;
-    world.lease(0, false);
+async fn readiness_tracks_lease_and_shutdown() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    until("it has looked for what is deployed", || cluster.server(0).has_components()).await;
+    cluster.set_lease_live(0, false);
     assert_eq!(client.send("GET", "/readyz", &[], b"").await.status, 503);
-    world.lease(0, true);
+    cluster.set_lease_live(0, true);
     assert_eq!(client.send("GET", "/readyz", &[], b"").await.status, 200);
-    world.server(0).begin_shutdown();
+    cluster.server(0).begin_shutdown();
     let reply = client.send("GET", "/readyz", &[], b"").await;
     assert_eq!((reply.status, reply.header("connection")), (503, "close"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_lease_comes_back_at_once_has_been_ready() {
-    let world = World::start(1).await;
-    until("it has looked for what is deployed", || world.server(0).has_components()).await;
-    world.lease(0, false);
-    let client = world.client(0);
-    let leads_again = async {
-        until("the question has come", || !world.server(0).probes.know(Instant::now())).await;
-        world.lease(0, true);
+async fn readiness_tolerates_brief_lease_loss() {
+    let cluster = TestCluster::start(1).await;
+    until("it has looked for what is deployed", || cluster.server(0).has_components()).await;
+    cluster.set_lease_live(0, false);
+    let client = cluster.client(0);
+    let restore_lease = async {
+        until("the question has come", || !cluster.server(0).probes.all_notified(Instant::now())).await;
+        cluster.set_lease_live(0, true);
     };
-    let (reply, ()) = tokio::join!(client.send("GET", "/readyz", &[], b""), leads_again);
+    let (reply, ()) = tokio::join!(client.send("GET", "/readyz", &[], b""), restore_lease);
     assert_eq!(reply.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_stands_still_tells_the_status_all_the_same() {
-    let world = World::start(1).await;
-    let _stalled = world.stall(0).await;
-    let status = world.client(0).admin("GET", "/v1/status", b"").await;
+async fn status_works_with_stalled_disk() {
+    let cluster = TestCluster::start(1).await;
+    let _stalled = cluster.stall(0).await;
+    let status = cluster.client(0).admin("GET", "/v1/status", b"").await;
     assert_eq!(status.status, 200);
     assert_eq!(status.json()["shards"]["served"], SHARDS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_state_of_the_cluster_reads_as_the_contract_says() {
-    let world = World::start(2).await;
-    let epoch = world.view(1).epoch().0;
-    let status = world.client(1).admin("GET", "/v1/status", b"").await.json();
-    assert_eq!(status["cluster_id"], world.handle(0).cluster().to_string());
-    assert_eq!(status["leader"], world.id(0));
+async fn cluster_status_matches_contract() {
+    let cluster = TestCluster::start(2).await;
+    let epoch = cluster.view(1).epoch().0;
+    let status = cluster.client(1).admin("GET", "/v1/status", b"").await.json();
+    assert_eq!(status["cluster_id"], cluster.handle(0).cluster().to_string());
+    assert_eq!(status["leader"], cluster.id(0));
     assert_eq!(status["epoch"], epoch);
     let totals = serde_json::json!({ "total": SHARDS, "served": SHARDS, "unavailable": 0, "under_replicated": SHARDS });
     assert_eq!(status["shards"], totals);
-    let node = status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == world.id(1)).unwrap();
+    let node = status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == cluster.id(1)).unwrap();
     assert_eq!(node["state"], "live");
     assert_eq!(node["role"], "learner");
-    assert_eq!(node["http"], world.address(1).to_string());
+    assert_eq!(node["http"], cluster.address(1).to_string());
     assert_eq!(node["shards_owned"], SHARDS / 2);
-    let nodes = world.client(0).admin("GET", "/v1/nodes", b"").await.json();
+    let nodes = cluster.client(0).admin("GET", "/v1/nodes", b"").await.json();
     assert_eq!(nodes, status["nodes"]);
 
-    let shards = world.client(0).admin("GET", "/v1/shards", b"").await.json();
+    let shards = cluster.client(0).admin("GET", "/v1/shards", b"").await.json();
     assert_eq!(shards.as_array().unwrap().len(), SHARDS as usize);
     assert_eq!(
         shards[1],
         serde_json::json!({
-            "shard": 1, "owner": world.id(1), "epoch": world.view(0).map.epoch(shardloom_sharding::ids::ShardId(1)).0, "state": "served", "weight": 1,
-            "replicas": [world.id(1), world.id(0)],
+            "shard": 1, "owner": cluster.id(1), "epoch": cluster.view(0).map.epoch(shardloom_sharding::ids::ShardId(1)).0, "state": "served", "weight": 1,
+            "replicas": [cluster.id(1), cluster.id(0)],
         })
     );
-    let endpoints = world.client(0).admin("GET", "/v1/endpoints", b"").await.json();
+    let endpoints = cluster.client(0).admin("GET", "/v1/endpoints", b"").await.json();
     assert_eq!(endpoints.as_array().unwrap().len(), 6);
-    assert_eq!(world.client(0).admin("GET", "/v1/workloads", b"").await.json(), serde_json::json!([]));
+    assert_eq!(cluster.client(0).admin("GET", "/v1/workloads", b"").await.json(), serde_json::json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_fit_is_refused_with_a_reason() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+async fn invalid_requests_return_problems() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.call("nothing", "k", "", b"").await.problem(404, "unknown-workload", "no");
     client.call("nothing", "%ff", "", b"").await.problem(400, "bad-request", "no");
     client.call("nothing", &"k".repeat(4097), "", b"").await.problem(414, "too-large", "no");
-    let twisted = [("shardloom-timeout-ms", "soon")];
-    world.client(0).deploy("faulty").await;
-    client.call_with("faulty", "k", "", &twisted, b"").await.problem(400, "bad-request", "no");
+    let invalid_timeout = [("shardloom-timeout-ms", "soon")];
+    cluster.client(0).deploy("faulty").await;
+    client.call_with("faulty", "k", "", &invalid_timeout, b"").await.problem(400, "bad-request", "no");
     client.send("POST", "/v1/call/faulty/k?m=x", &[], b"").await.problem(400, "bad-request", "no");
     let reply = client.admin("PUT", "/v1/workloads/w", b"{\"component\":\"x\"}").await;
     let detail = reply.problem(400, "bad-request", "no")["detail"].to_string();
@@ -171,32 +171,33 @@ async fn what_does_not_fit_is_refused_with_a_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_of_100_kb_and_endless_headers_and_garbage_are_told_so() {
-    let world = World::start(1).await;
+async fn oversized_or_malformed_heads_are_rejected() {
+    let cluster = TestCluster::start(1).await;
     let long = format!("POST /v1/call/w/{} HTTP/1.1\r\nhost: x\r\n\r\n", "k".repeat(100_000));
-    let reply = raw(&world, long.into_bytes()).await;
+    let reply = send_raw(&cluster, long.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 4") && reply.contains("\"code\":\"too-large\""), "{reply}");
 
     let many = format!("GET /healthz HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "y".repeat(200_000));
-    let reply = raw(&world, many.into_bytes()).await;
+    let reply = send_raw(&cluster, many.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 431") && reply.contains("\"code\":\"too-large\""), "{reply}");
 
-    let reply = raw(&world, b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 garbage\r\n\r\n".to_vec()).await;
+    let reply =
+        send_raw(&cluster, b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 garbage\r\n\r\n".to_vec()).await;
     assert!(reply.contains("\"code\":\"bad-request\""), "{reply}");
-    assert_eq!(world.client(0).send("GET", "/healthz", &[], b"").await.status, 200);
+    assert_eq!(cluster.client(0).send("GET", "/healthz", &[], b"").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_of_1_gb_is_refused_before_it_is_read() {
-    let world = World::start(1).await;
-    world.client(0).deploy("faulty").await;
+async fn huge_body_is_rejected_before_reading() {
+    let cluster = TestCluster::start(1).await;
+    cluster.client(0).deploy("faulty").await;
     let head = "POST /v1/call/faulty/k HTTP/1.1\r\nhost: x\r\ncontent-length: 1073741824\r\n\r\n";
-    let address = world.address(0);
+    let address = cluster.address(0);
     let reply = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         stream.write_all(head.as_bytes()).unwrap();
-        // A client that does not look before it has sent a good part still gets to see the answer.
+        // A client that sends much of the body before it reads must still receive the response.
         let part = vec![0; 1 << 20];
         for _ in 0..32 {
             stream.write_all(&part).unwrap();
@@ -213,77 +214,77 @@ async fn a_body_of_1_gb_is_refused_before_it_is_read() {
     let chunked = "POST /v1/call/faulty/k HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n"
         .to_owned()
         + &chunk.repeat(9);
-    let reply = raw(&world, chunked.into_bytes()).await;
+    let reply = send_raw(&cluster, chunked.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 413"), "{}", &reply[..200]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_beyond_the_bound_wait_and_slow_heads_are_cut_off() {
+async fn connection_limit_and_header_timeout() {
     let limits = Limits { connections_max: 2, ..Limits::default() };
-    let timings = Timings { header_read_ms: 300, ..patient() };
-    let world = World::start_with(1, limits, timings).await;
-    let idle: Vec<TcpStream> = (0..2).map(|_| TcpStream::connect(world.address(0)).unwrap()).collect();
-    until("both are open", || world.server(0).metrics.connections.get() == 2).await;
-    // The third is served once the two have been cut off for sending nothing.
-    assert_eq!(world.client(0).send("GET", "/healthz", &[], b"").await.status, 200);
+    let timings = Timings { header_read_ms: 300, ..long_timeouts() };
+    let cluster = TestCluster::start_with(1, limits, timings).await;
+    let idle: Vec<TcpStream> = (0..2).map(|_| TcpStream::connect(cluster.address(0)).unwrap()).collect();
+    until("both are open", || cluster.server(0).metrics.connections.get() == 2).await;
+    // The third connection is served once the two idle ones have timed out.
+    assert_eq!(cluster.client(0).send("GET", "/healthz", &[], b"").await.status, 200);
     drop(idle);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_stands_still_after_its_first_request_is_closed() {
+async fn idle_keep_alive_connection_is_closed() {
     const CLIENTS: usize = 20;
     let limits = Limits { connections_max: 2 * CLIENTS as u64 + 2, ..Limits::default() };
-    let timings = Timings { header_read_ms: 200, keep_alive_ms: 400, ..patient() };
-    let world = World::start_with(1, limits, timings).await;
-    let ask = |_| {
-        let mut connection = TcpStream::connect(world.address(0)).unwrap();
-        // There before the node looks at the connection for the first time.
+    let timings = Timings { header_read_ms: 200, keep_alive_ms: 400, ..long_timeouts() };
+    let cluster = TestCluster::start_with(1, limits, timings).await;
+    let send_request = |_| {
+        let mut connection = TcpStream::connect(cluster.address(0)).unwrap();
+        // The request arrives before the node first polls the connection.
         connection.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();
         connection
     };
-    let idle: Vec<TcpStream> = (0..CLIENTS).map(ask).collect();
+    let idle: Vec<TcpStream> = (0..CLIENTS).map(send_request).collect();
     until("all were answered", || idle.iter().all(|connection| connection.peek(&mut [0]).is_ok())).await;
-    until("all are closed", || world.server(0).metrics.connections.get() == 0).await;
+    until("all are closed", || cluster.server(0).metrics.connections.get() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_takes_no_response_is_cut_off() {
-    /// Responses of some 100 KB: more than the system keeps for a connection.
+async fn non_reading_client_is_disconnected() {
+    /// Each response is about 100 KB, so together they overflow the kernel's socket buffers.
     const REQUESTS: usize = 400;
-    let timings = Timings { body_idle_ms: 300, ..patient() };
-    let world = World::start_with(1, Limits::default(), timings).await;
+    let timings = Timings { body_idle_ms: 300, ..long_timeouts() };
+    let cluster = TestCluster::start_with(1, Limits::default(), timings).await;
     let request =
         format!("GET /v1/openapi.json HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {ADMIN_TOKEN}\r\n\r\n");
-    let mut connection = TcpStream::connect(world.address(0)).unwrap();
+    let mut connection = TcpStream::connect(cluster.address(0)).unwrap();
     connection.write_all(request.repeat(REQUESTS).as_bytes()).unwrap();
     until("it is served", || connection.peek(&mut [0]).is_ok()).await;
-    until("it is closed", || world.server(0).metrics.connections.get() == 0).await;
+    until("it is closed", || cluster.server(0).metrics.connections.get() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn administration_answers_as_the_contract_says() {
-    let world = World::start_with(3, Limits::default(), hasty()).await;
-    let client = world.client(1);
+async fn admin_endpoints_match_contract() {
+    let cluster = TestCluster::start_with(3, Limits::default(), short_timeouts()).await;
+    let client = cluster.client(1);
     let token = client.admin("POST", "/v1/admin/tokens", b"").await.json();
     assert_eq!(token["expires_in_s"], 900);
     assert!(token["token"].is_string());
     let stepped = client.admin("POST", "/v1/admin/step-down", b"").await.json();
     assert!(
-        [1, 2].map(|node| serde_json::json!({ "leader": world.id(node) })).contains(&stepped),
+        [1, 2].map(|node| serde_json::json!({ "leader": cluster.id(node) })).contains(&stepped),
         "{stepped}"
     );
-    let remove = format!("/v1/admin/nodes/{}/remove?force=false", world.id(0));
+    let remove = format!("/v1/admin/nodes/{}/remove?force=false", cluster.id(0));
     let detail = client.admin("POST", &remove, b"").await.problem(409, "refused", "no")["detail"].to_string();
     assert!(detail.contains("still holds"), "{detail}");
-    let drained = client.admin("POST", &format!("/v1/admin/nodes/{}/drain", world.id(0)), b"").await.json();
-    assert_eq!(drained, serde_json::json!({ "id": world.id(0), "state": "draining" }));
+    let drained = client.admin("POST", &format!("/v1/admin/nodes/{}/drain", cluster.id(0)), b"").await.json();
+    assert_eq!(drained, serde_json::json!({ "id": cluster.id(0), "state": "draining" }));
     client.admin("DELETE", "/v1/workloads/none", b"").await.problem(404, "unknown-workload", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_calls_by_workload_and_outcome_and_unknown_names_not_at_all() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+async fn call_metrics_omit_unknown_workloads() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.deploy("faulty").await;
     assert_eq!(client.call("faulty", "k", "ok", b"").await.status, 200);
     client.call("faulty", "k", "invalid", b"").await;
@@ -301,29 +302,29 @@ async fn metrics_count_calls_by_workload_and_outcome_and_unknown_names_not_at_al
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_finishes_answers_what_is_under_way_and_takes_nothing_new() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+async fn shutdown_finishes_in_flight_calls() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.deploy("faulty").await;
     let slow = {
         let client = client.clone();
         async move { client.call("faulty", "k", "slow", b"").await }
     };
     let (reply, ()) = tokio::join!(slow, async {
-        until("the call runs", || world.in_flight(0) == 1).await;
-        world.server(0).finish(Duration::from_secs(20)).await;
-        assert!(TcpStream::connect(world.address(0)).is_err());
+        until("the call runs", || cluster.in_flight(0) == 1).await;
+        cluster.server(0).finish(Duration::from_secs(20)).await;
+        assert!(TcpStream::connect(cluster.address(0)).is_err());
     });
     assert_eq!((reply.status, reply.header("connection")), (200, "close"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_do_not_hold_up_the_end() {
-    let world = World::start(1).await;
-    let idle = TcpStream::connect(world.address(0)).unwrap();
-    until("it is open", || world.server(0).metrics.connections.get() == 1).await;
+async fn idle_connection_does_not_delay_shutdown() {
+    let cluster = TestCluster::start(1).await;
+    let idle = TcpStream::connect(cluster.address(0)).unwrap();
+    until("it is open", || cluster.server(0).metrics.connections.get() == 1).await;
     let started = Instant::now();
-    world.server(0).finish(Duration::from_secs(20)).await;
+    cluster.server(0).finish(Duration::from_secs(20)).await;
     assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
     drop(idle);
 }

@@ -9,10 +9,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use crate::client::key_of;
+use crate::client::key_owned_by;
 use crate::guests::guest;
-use crate::waiting::until;
-use crate::world::{Link, SHARDS, World};
+use crate::test_cluster::{Link, SHARDS, TestCluster};
+use crate::wait::until;
 
 const BOOK: &[u8] = br#"{"expect": "free", "value": "bob"}"#;
 
@@ -21,65 +21,66 @@ fn shard(key: &str) -> ShardId {
 }
 
 /// Starts two nodes, and stores "ada" under a key that node 1 owns.
-async fn start() -> (World, String) {
-    let world = World::start(2).await;
-    world.client(0).deploy("kv").await;
-    let key = key_of(&world, 1);
-    assert_eq!(world.client(0).call("kv", &key, "put", b"ada").await.status, 200);
-    (world, key)
+async fn start() -> (TestCluster, String) {
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("kv").await;
+    let key = key_owned_by(&cluster, 1);
+    assert_eq!(cluster.client(0).call("kv", &key, "put", b"ada").await.status, 200);
+    (cluster, key)
 }
 
-/// Frees the seat, delivers the delayed booking, and checks that it has no effect.
-async fn assert_booking_is_void(world: &World, key: &str) {
-    assert_eq!(world.client(1).call("kv", key, "put", b"free").await.status, 200);
-    world.deliver_delayed(1).await;
-    assert_eq!(world.client(1).call("kv", key, "get", b"").await.text(), "free");
+/// Frees the seat, delivers the delayed booking, and asserts that it has no effect.
+async fn assert_booking_has_no_effect(cluster: &TestCluster, key: &str) {
+    assert_eq!(cluster.client(1).call("kv", key, "put", b"free").await.status, 200);
+    cluster.deliver_delayed(1).await;
+    assert_eq!(cluster.client(1).call("kv", key, "get", b"").await.text(), "free");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_start_after_deadline() {
-    let (world, key) = start().await;
-    world.link(1, Link::DelayNextSilently);
-    let reply = world.client(0).call_with("kv", &key, "cas", &[("shardloom-timeout-ms", "2000")], BOOK).await;
+    let (cluster, key) = start().await;
+    cluster.set_link(1, Link::DelayNextSilently);
+    let reply =
+        cluster.client(0).call_with("kv", &key, "cas", &[("shardloom-timeout-ms", "2000")], BOOK).await;
     reply.problem(504, "deadline-exceeded", "unknown");
-    assert_booking_is_void(&world, &key).await;
+    assert_booking_has_no_effect(&cluster, &key).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_start_after_rolled_back() {
-    let (world, key) = start().await;
-    world.link(1, Link::DelayNext);
-    world.client(0).call("kv", &key, "cas", BOOK).await.problem(409, "conflict", "rolled-back");
-    assert_booking_is_void(&world, &key).await;
+    let (cluster, key) = start().await;
+    cluster.set_link(1, Link::DelayNext);
+    cluster.client(0).call("kv", &key, "cas", BOOK).await.problem(409, "conflict", "rolled-back");
+    assert_booking_has_no_effect(&cluster, &key).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_start_after_shard_returns() {
-    let (world, key) = start().await;
-    world.link(1, Link::DelayNextSilently);
-    let client = world.client(0);
+    let (cluster, key) = start().await;
+    cluster.set_link(1, Link::DelayNextSilently);
+    let client = cluster.client(0);
     let (reply, ()) = tokio::join!(client.call("kv", &key, "cas", BOOK), async {
-        until("the call is held back", || world.has_delayed_call(1)).await;
-        world.hand_over(shard(&key), 0).await;
+        until("the call is held back", || cluster.has_delayed_call(1)).await;
+        cluster.hand_over(shard(&key), 0).await;
     });
     reply.problem(409, "conflict", "rolled-back");
-    world.hand_over(shard(&key), 1).await;
-    assert_booking_is_void(&world, &key).await;
+    cluster.hand_over(shard(&key), 1).await;
+    assert_booking_has_no_effect(&cluster, &key).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sender_with_outdated_epoch_is_served() {
-    let (world, key) = start().await;
-    world.late(&[0]);
-    world.hand_over(shard(&key), 1).await;
-    assert_eq!(world.client(0).call("kv", &key, "get", b"").await.text(), "ada");
+    let (cluster, key) = start().await;
+    cluster.set_lagging(&[0]);
+    cluster.hand_over(shard(&key), 1).await;
+    assert_eq!(cluster.client(0).call("kv", &key, "get", b"").await.text(), "ada");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_call_survives_forgotten_ids() {
-    let (world, key) = start().await;
-    let (client, state) = (world.client(0), world.state(shard(&key)));
-    let (owner, resume) = (world.client(1), state.delay_next_write());
+    let (cluster, key) = start().await;
+    let (client, state) = (cluster.client(0), cluster.state(shard(&key)));
+    let (owner, resume) = (cluster.client(1), state.delay_next_write());
     let (slow, queued, ()) = tokio::join!(
         owner.call("kv", &key, "put", b"free"),
         async {
@@ -87,7 +88,7 @@ async fn queued_call_survives_forgotten_ids() {
             client.call("kv", &key, "cas", BOOK).await
         },
         async {
-            until("the second call is queued", || world.in_flight(1) == 2).await;
+            until("the second call is queued", || cluster.in_flight(1) == 2).await;
             state.forget_calls().await;
             drop(resume);
         }
@@ -98,11 +99,11 @@ async fn queued_call_survives_forgotten_ids() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_request_waits_for_commit() {
-    let world = World::start(1).await;
-    let (client, state) = (world.client(0), world.state(shard("fetch")));
+    let cluster = TestCluster::start(1).await;
+    let (client, state) = (cluster.client(0), cluster.state(shard("fetch")));
     let host = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = host.local_addr().unwrap();
-    world.server(0).guests.outgoing().allow_loopback(true);
+    cluster.server(0).guests.outgoing().allow_loopback(true);
     let component = client.upload(&guest("web-faulty")).await;
     for http in [json!({ "key_from": "path:1" }), json!({ "key_from": "path:1", "bodies": "streamed" })] {
         let grants = [format!("http:{address}")];
@@ -111,9 +112,10 @@ async fn http_request_waits_for_commit() {
         assert_eq!(deployed.status, 200, "{}", deployed.text());
         state.hold();
         state.write("w", Vec::new()).await;
-        let (url, instances) = (format!("http://{address}/"), world.server(0).metrics.instances_made.get());
+        let (url, instances) =
+            (format!("http://{address}/"), cluster.server(0).metrics.instances_created.get());
         let (reply, ()) = tokio::join!(client.send("POST", "/w/w/fetch", &[], url.as_bytes()), async {
-            until("the guest runs", || world.server(0).metrics.instances_made.get() > instances).await;
+            until("the guest runs", || cluster.server(0).metrics.instances_created.get() > instances).await;
             let early = timeout(Duration::from_secs(1), host.accept()).await;
             assert!(early.is_err(), "the request was sent before the commit");
             state.commit();

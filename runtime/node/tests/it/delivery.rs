@@ -7,10 +7,10 @@ use shardloom::config::limits::Limits;
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::{sleep, timeout};
 
-use crate::client::{Client, key_of};
+use crate::client::{Client, key_owned_by};
 use crate::guests::guest;
-use crate::waiting::until;
-use crate::world::{SHARDS, World, hasty};
+use crate::test_cluster::{SHARDS, TestCluster, short_timeouts};
+use crate::wait::until;
 
 async fn deploy(client: &Client, name: &str, grants: &[&str]) {
     let component = client.upload(&guest("posted")).await;
@@ -30,8 +30,8 @@ async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_is_retried_while_recipient_is_undeployed() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     deploy(&client, "shop", &["call:bill"]).await;
     let list = async |query: &str| {
         let page = client.admin("GET", &format!("/v1/workloads/shop/messages?{query}"), b"").await.json();
@@ -46,7 +46,7 @@ async fn message_is_retried_while_recipient_is_undeployed() {
     send("a", "bill ada note paid").await;
     let has_failed = async || list("key=a").await.first().is_some_and(|first| first["trouble"].is_string());
     eventually("the message waits for a retry", has_failed).await;
-    // A missing grant is permanent, also for an instance that saw a transient error before.
+    // A missing grant is a permanent error, even for an instance that previously saw a transient one.
     send("b", "ungranted ada note paid").await;
     eventually("there is a dead letter", async || !list("given_up=true").await.is_empty()).await;
 
@@ -59,25 +59,25 @@ async fn message_is_retried_while_recipient_is_undeployed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delivery_to_down_shard_releases_its_slot() {
-    let world = World::start_with(2, Limits::default(), hasty()).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start_with(2, Limits::default(), short_timeouts()).await;
+    let client = cluster.client(0);
     deploy(&client, "w", &[]).await;
-    let (sender, receiver) = (key_of(&world, 0), key_of(&world, 1));
+    let (sender, receiver) = (key_owned_by(&cluster, 0), key_owned_by(&cluster, 1));
     let (up, down) = (shard_of_str(&sender, SHARDS), shard_of_str(&receiver, SHARDS));
-    world.keep_alone(up, 0).await;
-    world.keep_alone(down, 1).await;
-    world.cut_off(1);
-    until("the receiver's shard is down", || world.view(0).is_down(down)).await;
+    cluster.make_sole_replica(up, 0).await;
+    cluster.make_sole_replica(down, 1).await;
+    cluster.cut_off(1);
+    until("the receiver's shard is down", || cluster.view(0).is_down(down)).await;
 
     let sent = client.call("w", &sender, "send", format!("- {receiver} note 1").as_bytes()).await;
     assert_eq!(sent.status, 200, "{}", sent.text());
-    let server = world.server(0);
+    let server = cluster.server(0);
     let reason =
-        || server.router.undelivered.channels().holds().values().next().map(|hold| hold.why.to_string());
+        || server.router.deliveries.channels().blocked().values().next().map(|hold| hold.reason.to_string());
     until("the delivery has ended", || reason().is_some()).await;
-    // A delivery that ran into its deadline would have the router's error here.
+    // If the delivery had run into its deadline, this would be the router's error.
     assert_eq!(reason().unwrap(), format!("shard {down} is unavailable"));
 
-    world.reconnect(1);
+    cluster.reconnect(1);
     eventually("it arrives", async || client.call("w", &receiver, "notes", b"").await.text() == "1\n").await;
 }

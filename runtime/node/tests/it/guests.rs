@@ -1,8 +1,8 @@
-//! The project's own guests, as `cargo xtask guests` builds them.
+//! Loads the test guests that `cargo xtask guests` builds.
 
 use std::path::PathBuf;
 
-/// The bytes of one of them.
+/// Reads a guest's component.
 pub(crate) fn guest(name: &str) -> Vec<u8> {
     let directory = std::env::var_os("SHARDLOOM_GUESTS").map_or_else(
         || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/guests")),

@@ -1,5 +1,4 @@
-//! Values that the database does not take in one piece, and calls that change more than one entry of the log
-//! holds.
+//! Values that are too large to store in one piece, and calls whose writes exceed one log entry.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,9 +7,9 @@ use shardloom_objects::expiry::EXPIRY;
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::key::shard_of_str;
 
-use crate::client::{Client, key_of};
+use crate::client::{Client, key_owned_by};
 use crate::guests::guest;
-use crate::world::{SHARDS, Setup, World};
+use crate::test_cluster::{ClusterSetup, SHARDS, TestCluster};
 
 async fn deploy(client: &Client, guest_name: &str, scope: &str) {
     let manifest = json!({ "component": client.upload(&guest(guest_name)).await, "state_scope": scope });
@@ -24,48 +23,48 @@ async fn call(client: &Client, key: &str, method: &str, body: &[u8]) -> Vec<u8> 
     reply.body.to_vec()
 }
 
-/// Rows of the server's own that the workload keeps on a key's shard.
-fn own_rows(world: &World, key: &str) -> usize {
-    let state = world.state(shard_of_str(key, SHARDS));
+/// Counts the workload's internal rows on the key's shard.
+fn internal_rows(cluster: &TestCluster, key: &str) -> usize {
+    let state = cluster.state(shard_of_str(key, SHARDS));
     state.rows("w", &[EXPIRY], &[EXPIRY + 1]).len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_of_8_mib_comes_back_and_leaves_nothing_when_it_goes() {
+async fn largest_value_round_trips_and_deletes() {
     for scope in ["object", "shard"] {
-        let world = World::start(2).await;
-        let client = world.client(1);
+        let cluster = TestCluster::start(2).await;
+        let client = cluster.client(1);
         deploy(&client, "kv", scope).await;
-        let key = key_of(&world, 0);
-        let largest: Vec<u8> = (0..8_u32 << 20).map(|at| (at / 1_000) as u8).collect();
+        let key = key_owned_by(&cluster, 0);
+        let largest: Vec<u8> = (0..8_u32 << 20).map(|index| (index / 1_000) as u8).collect();
         for value in [&largest[..], &largest[..50_000], &largest, b"small", &largest[7..], b""] {
             call(&client, &key, "put", value).await;
             assert!(call(&client, &key, "get", b"").await == value, "{} bytes by {scope}", value.len());
         }
-        assert_eq!(own_rows(&world, &key), 0);
+        assert_eq!(internal_rows(&cluster, &key), 0);
         call(&client, &key, "put", &largest).await;
-        assert_eq!(own_rows(&world, &key), 171 + 1, "its parts, and their name");
-        // The next owner has it as well.
-        world.hand_over(shard_of_str(&key, SHARDS), 1).await;
+        assert_eq!(internal_rows(&cluster, &key), 171 + 1, "its parts, and their name");
+        // The next owner has the value too.
+        cluster.hand_over(shard_of_str(&key, SHARDS), 1).await;
         assert!(call(&client, &key, "get", b"").await == largest);
         call(&client, &key, "delete", b"").await;
-        assert_eq!(own_rows(&world, &key), 0);
+        assert_eq!(internal_rows(&cluster, &key), 0);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_may_write_two_of_the_largest_values_under_the_longest_keys() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+async fn call_can_write_two_largest_values() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     deploy(&client, "scripted", "object").await;
     let script = "set-bytes a*1024 8388608\nset-bytes b*1024 8388608\n";
     assert_eq!(call(&client, "a", "", script.as_bytes()).await, b"ok\nok\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_may_change_16_mib_and_reads_them_in_their_order() {
-    let world = World::start(1).await;
-    let client = world.client(0);
+async fn largest_batch_is_readable_in_order() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     deploy(&client, "scripted", "object").await;
     let script: String = (0..390).map(|row| format!("set-bytes row-{row:03} 42000\n")).collect();
     call(&client, "a", "", script.as_bytes()).await;
@@ -75,36 +74,37 @@ async fn a_call_may_change_16_mib_and_reads_them_in_their_order() {
     assert!(reply.text().contains("batch_bytes allows 16777216"), "{}", reply.text());
     let all: String = (0..390).map(|row| format!("delete row-{row:03}\n")).collect();
     call(&client, "a", "", all.as_bytes()).await;
-    assert_eq!(own_rows(&world, "a"), 0);
+    assert_eq!(internal_rows(&cluster, "a"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parts_whose_writer_has_lost_the_shard_go_before_the_next_call() {
-    let world = World::start(2).await;
-    let client = world.client(0);
+async fn orphaned_parts_are_removed_after_handover() {
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     deploy(&client, "kv", "object").await;
-    let key = key_of(&world, 0);
+    let key = key_owned_by(&cluster, 0);
     let shard = shard_of_str(&key, SHARDS);
     call(&client, &key, "put", b"before").await;
-    // What a call has logged that was about to write a value in two parts.
+    // The rows logged by a call that was interrupted while writing a two-part value.
     let row = |kind: u8, rest: &[u8], value: &'static [u8]| Change {
         key: [&[EXPIRY, kind], &[7; 16][..], rest].concat().into(),
         value: Some(value.into()),
     };
     let changes = vec![row(4, &[], &[0, 2]), row(2, &[0, 0], b"the first part")];
-    world.state(shard).write("w", changes).await;
-    assert_eq!(own_rows(&world, &key), 2);
-    world.hand_over(shard, 1).await;
+    cluster.state(shard).write("w", changes).await;
+    assert_eq!(internal_rows(&cluster, &key), 2);
+    cluster.hand_over(shard, 1).await;
     assert_eq!(call(&client, &key, "get", b"").await, b"before");
-    assert_eq!(own_rows(&world, &key), 0);
+    assert_eq!(internal_rows(&cluster, &key), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overwrite_takes_no_quota_from_others() {
-    // Two values of 2 MB are stored. The other writer fits only if an overwrite counts for nothing.
+    // Two values of 2 MB are stored. The other writer only fits if an overwrite uses no extra quota.
     for (quota, other_bytes) in [(5_000_000, 5), (7_000_000, 1_500_000)] {
-        let world = World::start_as(1, Setup { shards: 1, ..Setup::default() }).await;
-        let client = world.client(0);
+        let cluster =
+            TestCluster::start_with_setup(1, ClusterSetup { shards: 1, ..ClusterSetup::default() }).await;
+        let client = cluster.client(0);
         let limits = json!({ "state_bytes": quota, "deadline_ms": 10_000 });
         let component = client.upload(&guest("scripted")).await;
         let manifest = json!({ "component": component, "state_scope": "object", "limits": limits });

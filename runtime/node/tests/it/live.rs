@@ -1,4 +1,5 @@
-//! What the tests of questions, feeds and sockets share: the guest `live` as `w`, and a client that follows.
+//! Shared helpers for the query, feed and socket tests: the `live` guest deployed as `w`, and a feed
+//! subscriber.
 
 use std::time::Duration;
 
@@ -9,30 +10,30 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::client::{Client, Reply, key_of};
+use crate::client::{Client, Reply, key_owned_by};
 use crate::guests::guest;
-use crate::world::{SHARDS, World};
+use crate::test_cluster::{SHARDS, TestCluster};
 
-/// How long anything may take that is to come.
+/// The timeout for anything that a test expects to arrive.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
-pub(crate) async fn deploy(client: &Client, name: &str, besides: Value) {
+pub(crate) async fn deploy(client: &Client, name: &str, overrides: Value) {
     let mut manifest = json!({ "component": client.upload(&guest("live")).await, "state_scope": "object" });
-    manifest.as_object_mut().unwrap().extend(besides.as_object().unwrap().clone());
+    manifest.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
     let reply = client.admin("PUT", &format!("/v1/workloads/{name}"), manifest.to_string().as_bytes()).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-/// Three nodes with `w`, and an object of the first.
-pub(crate) async fn room() -> (World, String, ShardId) {
-    let world = World::start(3).await;
-    deploy(&world.client(0), "w", json!({})).await;
-    let key = key_of(&world, 0);
+/// Starts three nodes and deploys `w`. Also returns a key that the first node owns, and its shard.
+pub(crate) async fn start_live_cluster() -> (TestCluster, String, ShardId) {
+    let cluster = TestCluster::start(3).await;
+    deploy(&cluster.client(0), "w", json!({})).await;
+    let key = key_owned_by(&cluster, 0);
     let shard = shard_of_str(&key, SHARDS);
-    (world, key, shard)
+    (cluster, key, shard)
 }
 
-pub(crate) async fn ask(client: &Client, key: &str, method: &str) -> Reply {
+pub(crate) async fn query(client: &Client, key: &str, method: &str) -> Reply {
     client.send("GET", &format!("/v1/call/w/{key}?method={method}"), &[], b"").await
 }
 
@@ -42,37 +43,37 @@ pub(crate) async fn call(client: &Client, key: &str, method: &str, body: &str) -
     reply.text().to_owned()
 }
 
-/// A client of a feed.
-pub(crate) struct Follower {
+/// A server-sent events client.
+pub(crate) struct Subscriber {
     lines: Lines<BufReader<TcpStream>>,
-    /// The status line, and the headers.
+    /// The status line and headers.
     pub(crate) head: String,
-    /// The last id that has come.
+    /// The last event ID received.
     pub(crate) id: String,
 }
 
-impl Follower {
-    /// Follows `view` through a node; each of `headers` ends with its line.
-    pub(crate) async fn of(world: &World, node: usize, key: &str, headers: &str) -> Follower {
-        let mut stream = TcpStream::connect(world.address(node)).await.unwrap();
-        // Without chunks.
+impl Subscriber {
+    /// Subscribes to `view` through `node`. Each line of `headers` must end with CRLF.
+    pub(crate) async fn connect(cluster: &TestCluster, node: usize, key: &str, headers: &str) -> Subscriber {
+        let mut stream = TcpStream::connect(cluster.address(node)).await.unwrap();
+        // HTTP/1.0 avoids chunked encoding.
         let request = format!(
             "GET /v1/call/w/{key}?method=view HTTP/1.0\r\naccept: text/event-stream\r\n{headers}\r\n"
         );
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut follower =
-            Follower { lines: BufReader::new(stream).lines(), head: String::new(), id: String::new() };
-        while let Some(line) = follower.line().await.filter(|line| !line.is_empty()) {
-            follower.head += &format!("{line}\n");
+        let mut subscriber =
+            Subscriber { lines: BufReader::new(stream).lines(), head: String::new(), id: String::new() };
+        while let Some(line) = subscriber.line().await.filter(|line| !line.is_empty()) {
+            subscriber.head += &format!("{line}\n");
         }
-        follower
+        subscriber
     }
 
     pub(crate) async fn line(&mut self) -> Option<String> {
         timeout(WAIT_MAX, self.lines.next_line()).await.expect("a line comes").unwrap()
     }
 
-    /// The name and the data of the next event; `end` if none comes any more.
+    /// Returns the name and data of the next event, or `end` if the stream has ended.
     pub(crate) async fn next(&mut self) -> String {
         let mut event = Vec::new();
         while let Some(line) = self.line().await {

@@ -1,5 +1,5 @@
-//! Whole nodes in one process, and real clients: real clusters, disks, sockets and guests, with faults at
-//! the moments that a test chooses.
+//! Integration tests that run whole nodes in one process, with real clients, disks, sockets and guests. Each
+//! test chooses when to inject faults.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -9,12 +9,12 @@ mod calls;
 mod canary_settings;
 mod client;
 mod contract;
+mod dashboard;
 mod delayed;
 mod delivery;
 mod deploys;
-mod ending;
 mod events;
-mod expiring;
+mod expiry;
 mod feeds;
 mod guests;
 mod handover;
@@ -23,23 +23,23 @@ mod http2;
 mod idempotency;
 mod large_values;
 mod live;
+mod messages;
 mod objects;
 mod paging;
-mod people;
-mod posted;
-mod questions;
-mod refusals;
-mod restoring;
+mod queries;
+mod rejections;
+mod restore;
 mod secrets;
 mod settings;
 mod shard_functions;
+mod shutdown;
 mod sockets;
 mod streaming;
+mod test_cluster;
 mod timers;
 mod traces;
-mod undeploying;
+mod undeploy;
 mod versions;
-mod waiting;
+mod wait;
 mod web;
 mod weigher;
-mod world;

@@ -2,15 +2,15 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Client, key_of};
+use crate::client::{Client, key_owned_by};
 use crate::guests::guest;
-use crate::world::World;
+use crate::test_cluster::TestCluster;
 
-/// Entries per key in each listing. With the sizes below they exceed the byte limit of a page.
+/// Entries per key in each listing. With the sizes below, they exceed the byte limit of a page.
 const ENTRIES: usize = 36;
 
-/// Follows a listing to its end. `cursor` returns the query for the page after this one, if there is one.
-async fn walk(
+/// Fetches all pages of a listing. `cursor` returns the query parameters for the next page, if there is one.
+async fn fetch_all_pages(
     client: &Client,
     listing: &str,
     query: &str,
@@ -34,12 +34,12 @@ fn text(value: &Value) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn listings_are_complete() {
-    let world = World::start(2).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": "object" });
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
     assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
-    let mut keys = [key_of(&world, 0), key_of(&world, 1)];
+    let mut keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
     keys.sort();
     // Headers are stored with a message but not listed, so its stored and listed sizes differ.
     let padding = "p".repeat(6_000);
@@ -64,7 +64,7 @@ async fn listings_are_complete() {
             Some(format!("&after_key={}&after_{field}={}", text(&last["key"]), text(&last[field])))
         };
         for limit in [7, ENTRIES, 1_000] {
-            let entries = walk(&client, listing, &format!("limit={limit}"), cursor).await;
+            let entries = fetch_all_pages(&client, listing, &format!("limit={limit}"), cursor).await;
             let mut names: Vec<_> =
                 entries.iter().map(|entry| (text(&entry["key"]), text(&entry[field]))).collect();
             names.sort();
@@ -80,10 +80,10 @@ async fn listings_are_complete() {
         Some(format!("&after={next}"))
     };
     for limit in [1, 2, 1_000] {
-        let objects = walk(&client, "objects", &format!("limit={limit}"), cursor).await;
+        let objects = fetch_all_pages(&client, "objects", &format!("limit={limit}"), cursor).await;
         assert_eq!(objects.iter().map(text).collect::<Vec<_>>(), keys);
     }
     for key in &keys {
-        assert_eq!(walk(&client, "rows", &format!("key={key}"), cursor).await.len(), ENTRIES);
+        assert_eq!(fetch_all_pages(&client, "rows", &format!("key={key}"), cursor).await.len(), ENTRIES);
     }
 }

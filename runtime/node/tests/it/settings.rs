@@ -1,25 +1,25 @@
-//! What is set for the whole cluster, through any node.
+//! Cluster-wide settings, changed and read through any node.
 
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::test_cluster::TestCluster;
 
 const PATH: &str = "/v1/admin/settings";
 
-async fn shown(world: &World, name: &str) -> Value {
-    let list = world.client(1).admin("GET", PATH, b"").await.json();
+async fn get_setting(cluster: &TestCluster, name: &str) -> Value {
+    let list = cluster.client(1).admin("GET", PATH, b"").await.json();
     list.as_array().unwrap().iter().find(|row| row["name"] == name).unwrap().clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_are_set_by_number_or_text_and_shown_by_every_node() {
-    let world = World::start(2).await;
-    assert_eq!(shown(&world, "replica_grace").await["text"], "10m");
-    let wanted = json!({ "replicas": 5, "move_rate": "64MiB/s" }).to_string();
-    let reply = world.client(0).admin("PUT", PATH, wanted.as_bytes()).await;
+async fn settings_accept_numbers_and_text() {
+    let cluster = TestCluster::start(2).await;
+    assert_eq!(get_setting(&cluster, "replica_grace").await["text"], "10m");
+    let request = json!({ "replicas": 5, "move_rate": "64MiB/s" }).to_string();
+    let reply = cluster.client(0).admin("PUT", PATH, request.as_bytes()).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
-    assert_eq!(shown(&world, "replicas").await["value"], 5);
-    let rate = shown(&world, "move_rate").await;
+    assert_eq!(get_setting(&cluster, "replicas").await["value"], 5);
+    let rate = get_setting(&cluster, "move_rate").await;
     assert_eq!(
         (&rate["value"], &rate["text"], &rate["unit"]),
         (&json!(64 << 20), &json!("64MiB/s"), &json!("bytes/s"))
@@ -27,8 +27,8 @@ async fn settings_are_set_by_number_or_text_and_shown_by_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_bad_value_refuses_all() {
-    let world = World::start(2).await;
+async fn one_invalid_value_rejects_all() {
+    let cluster = TestCluster::start(2).await;
     for bad in [
         json!({ "replicas": 5, "moves_in_flight": 0 }),
         json!({ "replicas": "many" }),
@@ -36,8 +36,8 @@ async fn one_bad_value_refuses_all() {
         json!({ "replicas": -1 }),
         json!({}),
     ] {
-        let reply = world.client(0).admin("PUT", PATH, bad.to_string().as_bytes()).await;
+        let reply = cluster.client(0).admin("PUT", PATH, bad.to_string().as_bytes()).await;
         reply.problem(400, "bad-request", "no");
-        assert_eq!(shown(&world, "replicas").await["value"], 3, "{bad}");
+        assert_eq!(get_setting(&cluster, "replicas").await["value"], 3, "{bad}");
     }
 }

@@ -1,4 +1,4 @@
-//! Traces of calls, as a collector gets them.
+//! Call traces, as received by a collector.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -11,18 +11,18 @@ use prost::Message;
 use shardloom::config::TraceConfig;
 use shardloom_sharding::ids::NodeId;
 
-use crate::client::key_of;
-use crate::world::World;
+use crate::client::key_owned_by;
+use crate::test_cluster::TestCluster;
 
-/// A trace and a span of somebody who wants to see it.
-const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-const CALLER: &str = "00f067aa0ba902b7";
+/// The trace and span IDs of a caller that requests sampling.
+const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+const CALLER_SPAN_ID: &str = "00f067aa0ba902b7";
 
-/// Takes spans until the test ends; says where, and keeps them by name.
-fn collector() -> (SocketAddr, Arc<Mutex<BTreeMap<String, Span>>>) {
+/// Starts a collector that runs until the test ends. Returns its address and the received spans by name.
+fn start_collector() -> (SocketAddr, Arc<Mutex<BTreeMap<String, Span>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, spans) = (listener.local_addr().unwrap(), Arc::default());
-    let found: Arc<Mutex<BTreeMap<String, Span>>> = Arc::clone(&spans);
+    let received: Arc<Mutex<BTreeMap<String, Span>>> = Arc::clone(&spans);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = BufReader::new(stream.unwrap());
@@ -35,7 +35,7 @@ fn collector() -> (SocketAddr, Arc<Mutex<BTreeMap<String, Span>>>) {
             let request = ExportTraceServiceRequest::decode(&*body).unwrap();
             let scopes = request.resource_spans.into_iter().flat_map(|resource| resource.scope_spans);
             for span in scopes.flat_map(|scope| scope.spans) {
-                found.lock().unwrap().insert(span.name.clone(), span);
+                received.lock().unwrap().insert(span.name.clone(), span);
             }
             stream
                 .get_mut()
@@ -47,38 +47,38 @@ fn collector() -> (SocketAddr, Arc<Mutex<BTreeMap<String, Span>>>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forwarded_write_is_one_trace_with_all_its_parts() {
-    let world = World::start(2).await;
-    world.client(0).deploy("counter").await;
-    let (address, spans) = collector();
+async fn forwarded_write_produces_one_trace() {
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("counter").await;
+    let (address, spans) = start_collector();
     let config = TraceConfig { collector: Some(format!("http://{address}")), share: 0.0 };
     for node in 0..2 {
-        world
+        cluster
             .server(node)
             .router
             .records
             .traces
-            .begin(&config, NodeId(node as u64), Default::default())
+            .start(&config, NodeId(node as u64), Default::default())
             .unwrap();
     }
-    let key = key_of(&world, 1);
-    let parent = format!("00-{TRACE}-{CALLER}-01");
-    let client = world.client(0);
+    let key = key_owned_by(&cluster, 1);
+    let parent = format!("00-{TRACE_ID}-{CALLER_SPAN_ID}-01");
+    let client = cluster.client(0);
     assert_eq!(client.call("counter", &key, "add", b"1").await.text(), "1");
     let traced = client.call_with("counter", &key, "add", &[("traceparent", &parent)], b"1").await;
     assert_eq!(traced.text(), "2");
     for node in 0..2 {
-        let server = world.server(node);
-        tokio::task::spawn_blocking(move || server.router.records.traces.end()).await.unwrap();
+        let server = cluster.server(node);
+        tokio::task::spawn_blocking(move || server.router.records.traces.shutdown()).await.unwrap();
     }
 
     let spans = spans.lock().unwrap();
     let id = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let names: Vec<&str> = spans.keys().map(String::as_str).collect();
     assert_eq!(names, ["call counter", "forward", "guest", "log", "queue", "quorum"]);
-    assert!(spans.values().all(|span| id(&span.trace_id) == TRACE));
+    assert!(spans.values().all(|span| id(&span.trace_id) == TRACE_ID));
     let call = &spans["call counter"];
-    assert_eq!(id(&call.parent_span_id), CALLER);
+    assert_eq!(id(&call.parent_span_id), CALLER_SPAN_ID);
     let parts = ["queue", "guest", "log", "quorum"].map(|name| &spans[name]);
     assert!(parts.iter().all(|part| part.parent_span_id == call.span_id));
     assert!(parts.is_sorted_by_key(|part| part.start_time_unix_nano), "{parts:?}");

@@ -1,4 +1,4 @@
-//! Versions of a workload: kept, gone back to, tried on some shards.
+//! Workload versions: retention, rollback and canaries.
 
 use std::sync::Arc;
 
@@ -7,77 +7,80 @@ use shardloom_control::ControlCommand;
 use shardloom_control::operations::DeployWorkload;
 use shardloom_sharding::key::shard_of_str;
 
-use crate::access::create;
-use crate::client::{Reply, key_of};
+use crate::access::create_token;
+use crate::client::{Reply, key_owned_by};
 use crate::guests::guest;
-use crate::waiting::until;
-use crate::world::{SHARDS, World};
+use crate::test_cluster::{SHARDS, TestCluster};
+use crate::wait::until;
 
-/// Deploys the guest `faulty` with a word in its configuration.
-async fn deploy(world: &World, word: &str, canary: Option<&str>) -> Reply {
-    let component = world.client(0).upload(&guest("faulty")).await;
+/// Deploys the `faulty` guest with `word` in its config.
+async fn deploy(cluster: &TestCluster, word: &str, canary: Option<&str>) -> Reply {
+    let component = cluster.client(0).upload(&guest("faulty")).await;
     let mut manifest = json!({ "component": component, "config": { "word": word } });
     if let Some(canary) = canary {
         manifest["canary"] = canary.into();
     }
-    world.client(0).admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await
+    cluster.client(0).admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await
 }
 
-async fn version(world: &World, word: &str, canary: Option<&str>) -> u64 {
-    let reply = deploy(world, word, canary).await;
+async fn deploy_version(cluster: &TestCluster, word: &str, canary: Option<&str>) -> u64 {
+    let reply = deploy(cluster, word, canary).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     reply.json()["version"].as_u64().unwrap()
 }
 
-async fn act(world: &World, path: &str) -> Reply {
-    world.client(1).admin("POST", &format!("/v1/workloads/{path}"), b"").await
+async fn post_action(cluster: &TestCluster, path: &str) -> Reply {
+    cluster.client(1).admin("POST", &format!("/v1/workloads/{path}"), b"").await
 }
 
-async fn shown(world: &World) -> Value {
-    world.client(2).admin("GET", "/v1/workloads/w", b"").await.json()
+async fn get_workload(cluster: &TestCluster) -> Value {
+    cluster.client(2).admin("GET", "/v1/workloads/w", b"").await.json()
 }
 
-/// The word and the version that answer a key, through each of the nodes in turn.
-async fn answers(world: &World, key: usize) -> (String, u64) {
-    let reply = world.client(key % 3).call("w", &format!("key-{key}"), "config", b"").await;
+/// Returns the config word and the version that serve a key. The entry node rotates with the key.
+async fn served_by(cluster: &TestCluster, key: usize) -> (String, u64) {
+    let reply = cluster.client(key % 3).call("w", &format!("key-{key}"), "config", b"").await;
     let text = reply.text();
     let word = text.split(['=', ' ']).nth(1).unwrap().to_owned();
     (word, reply.header("shardloom-workload-version").parse().unwrap())
 }
 
-fn words(reply: &Reply) -> String {
+fn rejection_detail(reply: &Reply) -> String {
     reply.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_is_at_once_on_all_nodes_and_goes_where_it_is_told() {
-    let world = World::start(3).await;
-    let one = version(&world, "one", None).await;
-    assert!(words(&act(&world, "w/rollback").await).contains("no other version"));
-    let two = version(&world, "two", None).await;
+async fn rollback_applies_on_all_nodes() {
+    let cluster = TestCluster::start(3).await;
+    let one = deploy_version(&cluster, "one", None).await;
+    assert!(rejection_detail(&post_action(&cluster, "w/rollback").await).contains("no other version"));
+    let two = deploy_version(&cluster, "two", None).await;
     for key in 0..6 {
-        assert_eq!(answers(&world, key).await, ("two".into(), two));
+        assert_eq!(served_by(&cluster, key).await, ("two".into(), two));
     }
-    let back = act(&world, "w/rollback").await.json();
+    let back = post_action(&cluster, "w/rollback").await.json();
     assert_eq!(
         (&back["version"], &back["before"], &back["canary"]),
         (&json!(one), &json!(two), &Value::Null)
     );
     for key in 0..6 {
-        assert_eq!(answers(&world, key).await, ("one".into(), one));
+        assert_eq!(served_by(&cluster, key).await, ("one".into(), one));
     }
-    let three = version(&world, "three", None).await;
+    let three = deploy_version(&cluster, "three", None).await;
     assert!(three > two);
-    assert_eq!(act(&world, "w/rollback").await.json()["version"], one, "not the one that was left");
-    assert_eq!(act(&world, &format!("w/rollback?to={two}")).await.json()["version"], two);
-    assert_eq!(answers(&world, 0).await, ("two".into(), two));
-    let refused = words(&act(&world, "w/rollback?to=999").await);
-    assert!(refused.contains("no version 999") && refused.contains(&format!("{one}, {three}")), "{refused}");
-    act(&world, "w/rollback?to=x").await.problem(400, "bad-request", "no");
-    act(&world, "nothing/rollback").await.problem(404, "unknown-workload", "no");
+    assert_eq!(post_action(&cluster, "w/rollback").await.json()["version"], one, "not the one that was left");
+    assert_eq!(post_action(&cluster, &format!("w/rollback?to={two}")).await.json()["version"], two);
+    assert_eq!(served_by(&cluster, 0).await, ("two".into(), two));
+    let rejected = rejection_detail(&post_action(&cluster, "w/rollback?to=999").await);
+    assert!(
+        rejected.contains("no version 999") && rejected.contains(&format!("{one}, {three}")),
+        "{rejected}"
+    );
+    post_action(&cluster, "w/rollback?to=x").await.problem(400, "bad-request", "no");
+    post_action(&cluster, "nothing/rollback").await.problem(404, "unknown-workload", "no");
 
-    let shown = shown(&world).await;
-    let rows: Vec<(u64, &str, &str)> = shown["versions"]
+    let details = get_workload(&cluster).await;
+    let rows: Vec<(u64, &str, &str)> = details["versions"]
         .as_array()
         .unwrap()
         .iter()
@@ -87,13 +90,13 @@ async fn a_rollback_is_at_once_on_all_nodes_and_goes_where_it_is_told() {
         })
         .collect();
     assert_eq!(rows, [(one, "kept", "one"), (two, "current", "two"), (three, "kept", "three")]);
-    assert_eq!(shown["version"], two);
+    assert_eq!(details["version"], two);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_would_lose_keys_is_not_gone_back_to() {
-    let world = World::start(2).await;
-    let client = world.client(0);
+async fn rollback_that_loses_keys_is_rejected() {
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     let component = client.upload(&guest("kv")).await;
     let function = client.upload(&guest("by-tenant")).await;
     for manifest in
@@ -103,27 +106,27 @@ async fn a_version_that_would_lose_keys_is_not_gone_back_to() {
         assert_eq!(reply.status, 200, "{}", reply.text());
     }
     assert_eq!(client.call("kv", "acme:1", "put", b"1").await.status, 200);
-    let refused = words(&act(&world, "kv/rollback").await);
-    assert!(refused.contains("has state on") && refused.contains("shard function"), "{refused}");
+    let rejected = rejection_detail(&post_action(&cluster, "kv/rollback").await);
+    assert!(rejected.contains("has state on") && rejected.contains("shard function"), "{rejected}");
     assert_eq!(client.call("kv", "acme:1", "get", b"").await.text(), "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_canary_runs_on_its_shards_is_held_against_the_others_and_promoted_or_ended() {
-    let world = World::start(3).await;
-    let refused = words(&deploy(&world, "one", Some("25%")).await);
-    assert!(refused.contains("not deployed"), "{refused}");
-    let one = version(&world, "one", None).await;
-    assert!(words(&act(&world, "w/promote").await).contains("no canary"));
+async fn canary_lifecycle() {
+    let cluster = TestCluster::start(3).await;
+    let rejected = rejection_detail(&deploy(&cluster, "one", Some("25%")).await);
+    assert!(rejected.contains("not deployed"), "{rejected}");
+    let one = deploy_version(&cluster, "one", None).await;
+    assert!(rejection_detail(&post_action(&cluster, "w/promote").await).contains("no canary"));
     for bad in ["0%", "100%", "some"] {
-        deploy(&world, "two", Some(bad)).await.problem(400, "bad-request", "no");
+        deploy(&cluster, "two", Some(bad)).await.problem(400, "bad-request", "no");
     }
-    let two = version(&world, "two", Some("25%")).await;
-    let canary = shown(&world).await["canary"].clone();
-    let status = world.client(0).admin("GET", "/v1/status", b"").await.json();
-    let told = &status["canaries"][0];
+    let two = deploy_version(&cluster, "two", Some("25%")).await;
+    let canary = get_workload(&cluster).await["canary"].clone();
+    let status = cluster.client(0).admin("GET", "/v1/status", b"").await.json();
+    let reported = &status["canaries"][0];
     assert_eq!(
-        (&told["workload"], &told["version"], &told["share"]),
+        (&reported["workload"], &reported["version"], &reported["share"]),
         (&json!("w"), &json!(two), &json!("25%"))
     );
     assert_eq!((&canary["version"], &canary["share"]), (&json!(two), &json!("25%")));
@@ -133,64 +136,65 @@ async fn a_canary_runs_on_its_shards_is_held_against_the_others_and_promoted_or_
     assert!((0..60).any(on_canary) && !(0..60).all(on_canary));
     for key in 0..60 {
         let expected = if on_canary(key) { ("two", two) } else { ("one", one) };
-        assert_eq!(answers(&world, key).await, (expected.0.into(), expected.1), "{key}");
+        assert_eq!(served_by(&cluster, key).await, (expected.0.into(), expected.1), "{key}");
     }
-    let tried = (0..60).filter(|key| on_canary(*key)).count();
+    let canary_calls = (0..60).filter(|key| on_canary(*key)).count();
     let failing = (0..60).find(|key| on_canary(*key)).unwrap();
     for method in ["trap", "failed", "not-found"] {
-        world.client(0).call("w", &format!("key-{failing}"), method, b"").await;
+        cluster.client(0).call("w", &format!("key-{failing}"), method, b"").await;
     }
-    let rows = shown(&world).await["versions"].clone();
-    let seen = |row: usize, of: &str| rows[row][of].clone();
-    assert_eq!((seen(0, "state"), seen(1, "state")), (json!("current"), json!("canary")));
-    assert_eq!((seen(0, "shards"), seen(1, "shards")), (json!(SHARDS * 3 / 4), json!(SHARDS / 4)));
-    assert_eq!((seen(0, "calls"), seen(1, "calls")), (json!(60 - tried), json!(tried + 3)));
-    assert_eq!((seen(0, "errors"), seen(1, "errors")), (json!(0), json!(2)));
+    let rows = get_workload(&cluster).await["versions"].clone();
+    let stat = |row: usize, field: &str| rows[row][field].clone();
+    assert_eq!((stat(0, "state"), stat(1, "state")), (json!("current"), json!("canary")));
+    assert_eq!((stat(0, "shards"), stat(1, "shards")), (json!(SHARDS * 3 / 4), json!(SHARDS / 4)));
+    assert_eq!((stat(0, "calls"), stat(1, "calls")), (json!(60 - canary_calls), json!(canary_calls + 3)));
+    assert_eq!((stat(0, "errors"), stat(1, "errors")), (json!(0), json!(2)));
     assert!(
-        seen(0, "p50_ms").as_f64() > Some(0.0) && seen(1, "p99_ms").as_f64() >= seen(1, "p50_ms").as_f64()
+        stat(0, "p50_ms").as_f64() > Some(0.0) && stat(1, "p99_ms").as_f64() >= stat(1, "p50_ms").as_f64()
     );
 
     for canary in [None, Some("25%")] {
-        let refused = words(&deploy(&world, "three", canary).await);
+        let rejected = rejection_detail(&deploy(&cluster, "three", canary).await);
         assert!(
-            refused.contains("shardloom promote w") && refused.contains("shardloom rollback w"),
-            "{refused}"
+            rejected.contains("shardloom promote w") && rejected.contains("shardloom rollback w"),
+            "{rejected}"
         );
     }
-    let promoted = act(&world, "w/promote").await.json();
+    let promoted = post_action(&cluster, "w/promote").await.json();
     assert_eq!(
         (&promoted["version"], &promoted["before"], &promoted["canary"]),
         (&json!(two), &json!(one), &json!(null))
     );
     for key in 0..60 {
-        assert_eq!(answers(&world, key).await, ("two".into(), two));
+        assert_eq!(served_by(&cluster, key).await, ("two".into(), two));
     }
-    assert_eq!(act(&world, "w/rollback").await.json()["version"], one);
-    let three = version(&world, "three", Some("50%")).await;
-    let ended = act(&world, "w/rollback").await.json();
-    assert_eq!((&ended["version"], &ended["canary"]), (&json!(one), &json!(three)));
-    assert!(shown(&world).await["canary"].is_null());
+    assert_eq!(post_action(&cluster, "w/rollback").await.json()["version"], one);
+    let three = deploy_version(&cluster, "three", Some("50%")).await;
+    let rolled_back = post_action(&cluster, "w/rollback").await.json();
+    assert_eq!((&rolled_back["version"], &rolled_back["canary"]), (&json!(one), &json!(three)));
+    assert!(get_workload(&cluster).await["canary"].is_null());
     for key in 0..60 {
-        assert_eq!(answers(&world, key).await, ("one".into(), one));
+        assert_eq!(served_by(&cluster, key).await, ("one".into(), one));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_callers_of_a_canary_are_its_own() {
-    let world = World::start(3).await;
-    version(&world, "one", None).await;
-    let component = world.client(0).upload(&guest("faulty")).await;
-    let tried = json!({ "component": component, "canary": "50%", "callers": "token" });
-    let reply = world.client(0).admin("PUT", "/v1/workloads/w", tried.to_string().as_bytes()).await;
+async fn canary_has_own_caller_policy() {
+    let cluster = TestCluster::start(3).await;
+    deploy_version(&cluster, "one", None).await;
+    let component = cluster.client(0).upload(&guest("faulty")).await;
+    let manifest = json!({ "component": component, "canary": "50%", "callers": "token" });
+    let reply = cluster.client(0).admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
-    let shards: Vec<u32> = serde_json::from_value(shown(&world).await["canary"]["shards"].clone()).unwrap();
-    let token = format!("Bearer {}", create(&world.client(0), "shop", "caller").await);
+    let shards: Vec<u32> =
+        serde_json::from_value(get_workload(&cluster).await["canary"]["shards"].clone()).unwrap();
+    let token = format!("Bearer {}", create_token(&cluster.client(0), "shop", "caller").await);
     for key in 0..30 {
-        let (client, key) = (world.client(key % 3), format!("key-{key}"));
-        let is_tried = shards.contains(&shard_of_str(&key, SHARDS).0);
+        let (client, key) = (cluster.client(key % 3), format!("key-{key}"));
+        let on_canary = shards.contains(&shard_of_str(&key, SHARDS).0);
         let called = client.call("w", &key, "config", b"").await.status;
-        assert_eq!(called, if is_tried { 401 } else { 200 }, "{key}");
-        if is_tried {
+        assert_eq!(called, if on_canary { 401 } else { 200 }, "{key}");
+        if on_canary {
             let headers = [("authorization", token.as_str())];
             assert_eq!(client.call_with("w", &key, "config", &headers, b"").await.status, 200);
         }
@@ -198,39 +202,43 @@ async fn the_callers_of_a_canary_are_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_canary_cannot_have_another_shard_function() {
-    let world = World::start(2).await;
-    version(&world, "one", None).await;
-    let client = world.client(0);
+async fn canary_cannot_change_shard_function() {
+    let cluster = TestCluster::start(2).await;
+    deploy_version(&cluster, "one", None).await;
+    let client = cluster.client(0);
     let component = client.upload(&guest("faulty")).await;
     let function = client.upload(&guest("by-tenant")).await;
     let manifest = json!({ "component": component, "shard_function": function, "canary": "10%" });
     let reply = client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await;
-    let refused = words(&reply);
-    assert!(refused.contains("shard function"), "{refused}");
+    let rejected = rejection_detail(&reply);
+    assert!(rejected.contains("shard function"), "{rejected}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_owner_says_which_version_runs_and_waits_for_what_the_sender_knows() {
-    let world = World::start(2).await;
-    let one = version(&world, "one", None).await;
-    let [here, there] = [0, 1].map(|node| key_of(&world, node));
-    // The first node has not applied what makes this version current.
-    world.late(&[0]);
-    let current = Arc::clone(&world.view(1).workloads["w"]);
+async fn owner_picks_version_after_catching_up() {
+    let cluster = TestCluster::start(2).await;
+    let one = deploy_version(&cluster, "one", None).await;
+    let [local_key, remote_key] = [0, 1].map(|node| key_owned_by(&cluster, node));
+    // The first node does not apply the entry that makes the new version current.
+    cluster.set_lagging(&[0]);
+    let current = Arc::clone(&cluster.view(1).workloads["w"]);
     let newer = DeployWorkload { name: "w".into(), spec: current.spec.clone(), replaces: current.activation };
-    world.write(ControlCommand::DeployWorkload(newer)).await;
-    let asked = async |node: usize, key: &str| {
-        let reply = world.client(node).call("w", key, "ok", b"").await;
+    cluster.write(ControlCommand::DeployWorkload(newer)).await;
+    let version_via = async |node: usize, key: &str| {
+        let reply = cluster.client(node).call("w", key, "ok", b"").await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         reply.header("shardloom-workload-version").parse::<u64>().unwrap()
     };
-    assert_eq!(asked(0, &there).await, one + 1, "by what the owner has applied, not by what the router has");
-    assert_eq!(asked(0, &here).await, one);
-    let (version, ()) = tokio::join!(asked(1, &here), async {
-        until("the call is with the owner", || world.server(1).metrics.calls_forwarded.get() == 1).await;
-        world.late(&[]);
+    assert_eq!(
+        version_via(0, &remote_key).await,
+        one + 1,
+        "by what the owner has applied, not by what the router has"
+    );
+    assert_eq!(version_via(0, &local_key).await, one);
+    let (version, ()) = tokio::join!(version_via(1, &local_key), async {
+        until("the call is with the owner", || cluster.server(1).metrics.calls_forwarded.get() == 1).await;
+        cluster.set_lagging(&[]);
     });
     assert_eq!(version, one + 1);
-    assert_eq!(asked(0, &here).await, one + 1);
+    assert_eq!(version_via(0, &local_key).await, one + 1);
 }

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    CLOCK, COUNT, KEPT_MAX, NAME_BYTES, OWNER_BYTES, RECORD, Record, count, order_key, owner, read,
-    read_time, without_reply, write,
+    CLOCK, COUNT, IdempotencyRecord, NAME_BYTES, OWNER_BYTES, RECORD, REPLIES_MAX, count, order_key, owner,
+    read, read_time, strip_reply, write,
 };
-use crate::rows::after;
+use crate::rows::next_key;
 use crate::state::{StateError, StateView, Write};
 
 /// Missing records that one restore adds, newest first. Each one evicts the oldest reply on the shard, so
 /// this leaves other keys half of theirs.
-const ADDED_MAX: usize = KEPT_MAX as usize / 2;
+const ADDED_MAX: usize = REPLIES_MAX as usize / 2;
 /// Bytes of records that are extracted with their replies, newest first. They share one batch with the
 /// object's values.
 const REPLIES_BYTES_MAX: usize = 64 << 10;
@@ -35,7 +35,7 @@ impl RecordOwner {
         self.parse(row, value).is_some()
     }
 
-    fn parse(&self, row: &[u8], value: &[u8]) -> Option<Record> {
+    fn parse(&self, row: &[u8], value: &[u8]) -> Option<IdempotencyRecord> {
         if row.len() != 1 + NAME_BYTES || row[0] != RECORD || !value.ends_with(&self.0) {
             return None;
         }
@@ -43,7 +43,10 @@ impl RecordOwner {
         (owner == self.0).then_some(record)
     }
 
-    fn newest_first<'a>(&self, rows: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Vec<(Bytes, Record)> {
+    fn newest_first<'a>(
+        &self,
+        rows: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
+    ) -> Vec<(Bytes, IdempotencyRecord)> {
         let mut records: Vec<_> =
             rows.filter_map(|(row, value)| Some((row.clone(), self.parse(row, value)?))).collect();
         records.sort_by_key(|(_, record)| Reverse(record.number));
@@ -76,7 +79,7 @@ impl RecordOwner {
                 break;
             }
             if let Some(value) = state.get(&row)? {
-                let current: Record = read(&value)?;
+                let current: IdempotencyRecord = read(&value)?;
                 let has_reply = record.reply.is_none() || record.reply == current.reply;
                 if current.fingerprint == record.fingerprint && has_reply {
                     continue;
@@ -92,20 +95,20 @@ impl RecordOwner {
         for (row, record) in missing.into_iter().rev() {
             let number = count.next;
             count.next += 1;
-            if let Some(oldest) = number.checked_sub(KEPT_MAX)
-                && let Some(Write { key, value }) = without_reply(state, oldest, |_| true)?
+            if let Some(oldest) = number.checked_sub(REPLIES_MAX)
+                && let Some(Write { key, value }) = strip_reply(state, oldest, |_| true)?
             {
                 writes.entry(key).or_insert(value);
             }
             writes.insert(order_key(number), Some([&row[1..], &now.to_be_bytes()].concat().into()));
-            writes.insert(row, Some(write(&(Record { number, ..record }, self.0))?));
+            writes.insert(row, Some(write(&(IdempotencyRecord { number, ..record }, self.0))?));
             writes.insert(Bytes::from_static(&[COUNT]), Some(write(&count)?));
         }
         Ok(writes.into_iter().map(|(key, value)| Write { key, value }).collect())
     }
 
-    /// Removes the records of calls that the backup does not contain. Records are not indexed by key, so
-    /// this scans all of them: at most [`KNOWN_MAX`](super::KNOWN_MAX).
+    /// Removes the records of calls that the backup does not contain. Records are not indexed by key, so this
+    /// scans all of them: at most [`RECORDS_MAX`](super::RECORDS_MAX).
     fn remove_undone(
         &self,
         state: &dyn StateView,
@@ -115,7 +118,7 @@ impl RecordOwner {
         loop {
             let page = state.scan(&start, Some(&[RECORD + 1]), PAGE.0, PAGE.1)?;
             let Some((last, _)) = page.last() else { return Ok(removals) };
-            start = after(last);
+            start = next_key(last);
             for (row, value) in page {
                 let Some(current) = self.parse(&row, &value) else { continue };
                 let record = saved.get(&row).and_then(|value| self.parse(&row, value));

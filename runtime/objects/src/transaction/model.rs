@@ -1,5 +1,5 @@
-//! Compares a transaction with a plain map that gets the same operations: all answers, bytes and refusals
-//! must be equal.
+//! Compares a transaction with a plain map under the same operations. All results, sizes and rejections must
+//! match.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-use super::{Refused, Space, StateError, StateView, Transaction, WriteBounds, after};
-use crate::memory::Rows;
+use super::{KeySpace, Rejection, StateError, StateView, Transaction, WriteLimits, next_key};
+use crate::memory::MemoryState;
 use crate::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 
-const BOUNDS: WriteBounds = WriteBounds {
+const LIMITS: WriteLimits = WriteLimits {
     key_bytes: 3,
     value_bytes: 500_000,
     changes: 8,
@@ -22,10 +22,10 @@ const BOUNDS: WriteBounds = WriteBounds {
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-/// Rows that are never asked for more than one answer has.
-struct Paged(Rows);
+/// A state view that asserts that no scan requests more than one page.
+struct PageCheckedState(MemoryState);
 
-impl StateView for Paged {
+impl StateView for PageCheckedState {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         self.0.get(key)
     }
@@ -47,7 +47,7 @@ impl StateView for Paged {
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum Operation {
     Set(Vec<u8>, usize),
     Delete(Vec<u8>),
     Scan(Vec<u8>, Option<Vec<u8>>, usize),
@@ -58,7 +58,7 @@ fn bytes(map: &Map) -> u64 {
 }
 
 fn key() -> impl Strategy<Value = Vec<u8>> {
-    // Few keys, so that they meet; one byte more than is allowed at times.
+    // Use few keys, so that they collide. Some are one byte over the limit.
     vec(prop_oneof![Just(0), Just(7), Just(255)], 0..=4)
 }
 
@@ -66,16 +66,16 @@ fn value_bytes() -> impl Strategy<Value = usize> {
     prop_oneof![4 => 0_usize..20, 1 => 300_000_usize..=500_001]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        4 => (key(), value_bytes()).prop_map(|(key, bytes)| Step::Set(key, bytes)),
-        2 => key().prop_map(Step::Delete),
+        4 => (key(), value_bytes()).prop_map(|(key, bytes)| Operation::Set(key, bytes)),
+        2 => key().prop_map(Operation::Delete),
         2 => (key(), proptest::option::of(key()), 1_usize..6)
-            .prop_map(|(start, end, rows)| Step::Scan(start, end, rows)),
+            .prop_map(|(start, end, rows)| Operation::Scan(start, end, rows)),
     ]
 }
 
-/// The map with the changes applied.
+/// Returns the map with the changes applied.
 fn merged(before: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>) -> Map {
     let mut all = before.clone();
     for (key, value) in changes {
@@ -87,36 +87,36 @@ fn merged(before: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>) -> Map {
     all
 }
 
-/// What the bounds say of the changes as a whole.
-fn verdict(before: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>, is_set: bool) -> &'static str {
+/// Returns the outcome that the limits prescribe for the changes as a whole.
+fn expected_outcome(before: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>, is_set: bool) -> &'static str {
     let batch: usize =
         changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
-    if changes.len() > BOUNDS.changes as usize || batch as u64 > BOUNDS.batch_bytes {
+    if changes.len() > LIMITS.changes as usize || batch as u64 > LIMITS.batch_bytes {
         "too large"
-    } else if is_set && bytes(&merged(before, changes)) > BOUNDS.state_bytes.max(bytes(before)) {
+    } else if is_set && bytes(&merged(before, changes)) > LIMITS.state_bytes.max(bytes(before)) {
         "quota"
     } else {
         "taken"
     }
 }
 
-fn word(result: &Result<(), Refused>) -> &'static str {
+fn outcome_name(result: &Result<(), Rejection>) -> &'static str {
     match result {
         Ok(()) => "taken",
-        Err(Refused::TooLarge(_)) => "too large",
-        Err(Refused::Quota(_)) => "quota",
-        Err(Refused::Invalid(_) | Refused::NotGranted(_)) => "not for values",
+        Err(Rejection::TooLarge(_)) => "too large",
+        Err(Rejection::Quota(_)) => "quota",
+        Err(Rejection::Invalid(_) | Rejection::NotGranted(_)) => "not for values",
     }
 }
 
-/// Reads a stretch page by page, as a guest would.
-fn walk(transaction: &Transaction, space: &Space, start: &[u8], end: Option<&[u8]>, rows: usize) -> Map {
+/// Reads a range page by page, as a guest would.
+fn walk(transaction: &Transaction, space: &KeySpace, start: &[u8], end: Option<&[u8]>, rows: usize) -> Map {
     let (mut all, mut next) = (Map::new(), start.to_vec());
     loop {
         let page = transaction.scan(space, &next, end, rows).unwrap();
         assert!(page.rows.len() <= rows && page.rows.is_sorted_by(|one, other| one.0 < other.0));
         let Some((last, _)) = page.rows.last() else { return all };
-        next = after(last).to_vec();
+        next = next_key(last).to_vec();
         let (complete, before) = (page.complete, all.len());
         let read = page.rows.len();
         all.extend(page.rows);
@@ -132,23 +132,23 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn a_transaction_agrees_with_a_plain_map(
+    fn transaction_matches_plain_map(
         before in btree_map(vec(prop_oneof![Just(0), Just(7), Just(255)], 0..=3), value_bytes(), 0..12),
-        steps in vec(step(), 1..30),
+        steps in vec(operation(), 1..30),
         in_bucket in any::<bool>(),
     ) {
-        let space = if in_bucket { Space::bucket("b").unwrap() } else { Space::plain() };
-        let neighbours = [Space::bucket("a").unwrap(), Space::bucket("bb").unwrap(), Space::bucket("c").unwrap()];
+        let space = if in_bucket { KeySpace::bucket("b").unwrap() } else { KeySpace::plain() };
+        let neighbours = [KeySpace::bucket("a").unwrap(), KeySpace::bucket("bb").unwrap(), KeySpace::bucket("c").unwrap()];
         let mut before: Map = before
             .into_iter()
             .map(|(key, bytes)| (space.key(&key), Bytes::from(vec![b'o'; bytes])))
             .collect();
         before.extend(neighbours.map(|space| (space.key(b""), Bytes::from_static(b"not ours"))));
-        let mut transaction = Transaction::new(Arc::new(Paged(Rows(before.clone()))), BOUNDS);
+        let mut transaction = Transaction::new(Arc::new(PageCheckedState(MemoryState(before.clone()))), LIMITS);
         let mut changes: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
         for step in steps {
             let (key, value) = match step {
-                Step::Scan(start, end, rows) => {
+                Operation::Scan(start, end, rows) => {
                     let (from, until) = (space.key(&start), end.as_ref().map_or(space.end(), |end| space.key(end)));
                     let expected: Map = merged(&before, &changes)
                         .into_iter()
@@ -158,18 +158,18 @@ proptest! {
                     prop_assert_eq!(walk(&transaction, &space, &start, end.as_deref(), rows), expected);
                     continue;
                 }
-                Step::Set(key, bytes) => (key, Some(vec![b'n'; bytes])),
-                Step::Delete(key) => (key, None),
+                Operation::Set(key, bytes) => (key, Some(vec![b'n'; bytes])),
+                Operation::Delete(key) => (key, None),
             };
             let mut wanted = changes.clone();
             wanted.insert(space.key(&key), value.clone().map(Bytes::from));
             let too_large = key.len() > 3 || value.as_ref().is_some_and(|value| value.len() > 500_000);
-            let expected = if too_large { "too large" } else { verdict(&before, &wanted, value.is_some()) };
+            let expected = if too_large { "too large" } else { expected_outcome(&before, &wanted, value.is_some()) };
             let result = match value {
                 Some(value) => transaction.set(&space, &key, value),
                 None => transaction.delete(&space, &key),
             };
-            prop_assert_eq!(word(&result.unwrap()), expected);
+            prop_assert_eq!(outcome_name(&result.unwrap()), expected);
             if expected == "taken" {
                 changes = wanted;
             }

@@ -5,7 +5,7 @@ use shardloom_sharding::requests::attempts::{ClockReading, StartLimit};
 
 use super::{PeerReply, PeerRequest};
 use crate::call::Call;
-use crate::envelope::{self, EnvelopeError, Kind};
+use crate::envelope::{self, EnvelopeError, MessageKind};
 use crate::live::LiveRequest;
 
 /// Borrows the call inside a request, with `&` or `&mut`.
@@ -13,13 +13,13 @@ macro_rules! call_in {
     ($request:expr, $($borrow:tt)+) => {
         match $request {
             PeerRequest::Call(call) | PeerRequest::Send(call) | PeerRequest::Erase(call) => Some(call),
-            PeerRequest::ShownCall(shown) | PeerRequest::ShownSend(shown) => Some($($borrow)+ shown.call),
-            PeerRequest::Mend(mend) | PeerRequest::Replace(mend) => Some($($borrow)+ mend.call),
+            PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client) => Some($($borrow)+ client.call),
+            PeerRequest::EditObject(edit) | PeerRequest::Replace(edit) => Some($($borrow)+ edit.call),
             PeerRequest::Timer(timer) => Some($($borrow)+ timer.call),
             PeerRequest::Deliver(delivery) => Some($($borrow)+ delivery.call),
             PeerRequest::Message(message) => Some($($borrow)+ message.call),
             PeerRequest::Live(live) => match $($borrow)+ **live {
-                LiveRequest::Question(shown, _) | LiveRequest::Socket(shown, _) => Some($($borrow)+ shown.call),
+                LiveRequest::Question(client, _) | LiveRequest::Socket(client, _) => Some($($borrow)+ client.call),
                 LiveRequest::SocketEnds(call, _) => Some(call),
                 LiveRequest::Follow(..) | LiveRequest::News(_) | LiveRequest::Sockets(_) => None,
             },
@@ -29,7 +29,7 @@ macro_rules! call_in {
 }
 
 impl PeerRequest {
-    /// The start limit of the call that this request forwards, if any.
+    /// Returns the start limit of the call that this request forwards, if any.
     pub fn limit(&self) -> Option<StartLimit> {
         call_in!(self, &)?.limit
     }
@@ -38,70 +38,52 @@ impl PeerRequest {
         call_in!(self, &mut)
     }
 
-    /// The message's bytes.
-    ///
-    /// # Errors
-    /// Never for a request of this type: the encoding has no bounds of its own.
+    /// Encodes the request. Never fails in practice.
     pub fn encode(&self) -> Result<Bytes, EnvelopeError> {
         match self.limit() {
-            Some(limit) => envelope::encode(Kind::Attempt, &(limit, self)),
-            None => envelope::encode(Kind::Server, self),
+            Some(limit) => envelope::encode(MessageKind::Attempt, &(limit, self)),
+            None => envelope::encode(MessageKind::Server, self),
         }
     }
 
-    /// Reads a message.
-    ///
-    /// # Errors
-    /// For bytes that are no request, or one of a newer format.
     pub fn decode(bytes: &[u8]) -> Result<PeerRequest, EnvelopeError> {
-        if envelope::kind(bytes)? != Kind::Attempt {
-            return envelope::decode(Kind::Server, bytes);
+        if envelope::kind(bytes)? != MessageKind::Attempt {
+            return envelope::decode(MessageKind::Server, bytes);
         }
-        let (limit, mut request): (StartLimit, PeerRequest) = envelope::decode(Kind::Attempt, bytes)?;
-        let no_call =
-            || EnvelopeError::Body { kind: Kind::Attempt, reason: "the request contains no call".into() };
+        let (limit, mut request): (StartLimit, PeerRequest) = envelope::decode(MessageKind::Attempt, bytes)?;
+        let no_call = || EnvelopeError::Body {
+            kind: MessageKind::Attempt,
+            reason: "the request contains no call".into(),
+        };
         request.call_mut().ok_or_else(no_call)?.limit = Some(limit);
         Ok(request)
     }
 }
 
 impl PeerReply {
-    /// The message's bytes.
-    ///
-    /// # Errors
-    /// Never for a reply of this type: the encoding has no bounds of its own.
+    /// Encodes the reply. Never fails in practice.
     pub fn encode(&self) -> Result<Bytes, EnvelopeError> {
         self.encode_with_clock(None)
     }
 
     /// Encodes the reply with the owner's clock, which is present if the request had a start limit.
-    ///
-    /// # Errors
-    /// As [`PeerReply::encode`].
     pub fn encode_with_clock(&self, clock: Option<ClockReading>) -> Result<Bytes, EnvelopeError> {
         match clock {
-            Some(clock) => envelope::encode(Kind::AttemptReply, &(clock, self)),
-            None => envelope::encode(Kind::ServerReply, self),
+            Some(clock) => envelope::encode(MessageKind::AttemptReply, &(clock, self)),
+            None => envelope::encode(MessageKind::ServerReply, self),
         }
     }
 
-    /// Reads a message.
-    ///
-    /// # Errors
-    /// For bytes that are no reply, or one of a newer format.
     pub fn decode(bytes: &[u8]) -> Result<PeerReply, EnvelopeError> {
         PeerReply::decode_with_clock(bytes).map(|(_, reply)| reply)
     }
 
-    /// Decodes a reply and the owner's clock. A reply that a relay made up has no clock.
-    ///
-    /// # Errors
-    /// As [`PeerReply::decode`].
+    /// Decodes a reply and the owner's clock. A reply generated by a relay has no clock.
     pub fn decode_with_clock(bytes: &[u8]) -> Result<(Option<ClockReading>, PeerReply), EnvelopeError> {
-        if envelope::kind(bytes)? != Kind::AttemptReply {
-            return Ok((None, envelope::decode(Kind::ServerReply, bytes)?));
+        if envelope::kind(bytes)? != MessageKind::AttemptReply {
+            return Ok((None, envelope::decode(MessageKind::ServerReply, bytes)?));
         }
-        let (clock, reply) = envelope::decode(Kind::AttemptReply, bytes)?;
+        let (clock, reply) = envelope::decode(MessageKind::AttemptReply, bytes)?;
         Ok((Some(clock), reply))
     }
 }
@@ -138,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_back_as_they_were() {
+    fn messages_round_trip() {
         assert_eq!(PeerRequest::decode(&call().encode().unwrap()), Ok(call()));
         let reply = PeerReply::Call(CallReply::Failed {
             code: "overloaded".into(),
@@ -150,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_call_are_these() {
+    fn call_format_is_stable() {
         let golden = "534c01220080808080808080808080808080804004017702030401e807016b016d01016101620200ff00";
         let bytes: String = call().encode().unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(bytes, golden.replace("804004017702", "8004017702"));
@@ -173,9 +155,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_is_an_error_or_a_message_but_never_a_panic(bytes: Vec<u8>) {
+        fn decoding_garbage_never_panics(bytes: Vec<u8>) {
             let _ = PeerRequest::decode(&bytes);
-            for kind in [Kind::Server, Kind::ServerReply, Kind::Attempt, Kind::AttemptReply] {
+            for kind in [MessageKind::Server, MessageKind::ServerReply, MessageKind::Attempt, MessageKind::AttemptReply] {
                 let mut framed = vec![b'S', b'L', envelope::VERSION, kind as u8];
                 framed.extend(&bytes);
                 let _ = PeerRequest::decode(&framed);

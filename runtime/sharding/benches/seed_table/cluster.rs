@@ -3,23 +3,23 @@
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica, ShardId};
 use shardloom_sharding::map::ShardMap;
-use shardloom_sharding::plan::{Member, PlanSettings, Standing, Zone, plan};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone, plan};
 
 pub(crate) const SHARDS: u32 = 10_000;
 pub(crate) const NODES: u64 = 50;
 
-/// What the epochs of a map are like.
+/// The distribution of epochs in a map.
 #[derive(Clone, Copy)]
-pub(crate) enum Epochs {
-    /// All from one proposal.
+pub(crate) enum EpochPattern {
+    /// All shards have the epoch of one proposal.
     One,
-    /// Each shard its own, one after the other.
+    /// Each shard has its own epoch, and they are consecutive.
     Sequence,
-    /// Each shard its own, anywhere below 2^40.
+    /// Each shard has its own epoch, scattered below 2^40.
     Scattered,
 }
 
-/// Numbers without any pattern that a division or a table could be quick at.
+/// Returns pseudorandom numbers, with no pattern that would favour a division or a table lookup.
 pub(crate) fn scattered() -> Vec<u64> {
     let mut state = 0x9e37_79b9_7f4a_7c15u64;
     let step = |_| {
@@ -36,7 +36,7 @@ pub(crate) fn settings(replicas: u8) -> PlanSettings {
 fn member(number: u64) -> Member {
     let scatter = |salt: u64| (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ salt;
     let replica = Replica { node: NodeId(scatter(0)), disk: DiskId(scatter(0x5555)) };
-    Member { replica, capacity: 100, zone: Zone(0), standing: Standing::Live }
+    Member { replica, capacity: 100, zone: Zone(0), status: MemberStatus::Live }
 }
 
 pub(crate) fn members() -> Vec<Member> {
@@ -49,14 +49,14 @@ pub(crate) fn zoned() -> Vec<Member> {
 
 pub(crate) fn one_out_one_in() -> Vec<Member> {
     let mut members = members();
-    members[17].standing = Standing::Gone;
+    members[17].status = MemberStatus::Lost;
     members.push(member(NODES));
     members
 }
 
-pub(crate) fn one_silent() -> Vec<Member> {
+pub(crate) fn one_unreachable() -> Vec<Member> {
     let mut members = members();
-    members[17].standing = Standing::Silent;
+    members[17].status = MemberStatus::Unreachable;
     members
 }
 
@@ -66,21 +66,21 @@ pub(crate) fn apply(map: &mut ShardMap, changes: &[Change], epoch: impl Fn(Shard
     }
 }
 
-/// The map that the planner makes for a new cluster.
-pub(crate) fn planned(replicas: u8, epochs: Epochs) -> ShardMap {
+/// Returns the planner's map for a new cluster.
+pub(crate) fn planned(replicas: u8, epochs: EpochPattern) -> ShardMap {
     let mut map = ShardMap::new(SHARDS);
     let changes = plan(&map, &members(), &[], &settings(replicas));
     let anywhere = scattered();
     apply(&mut map, &changes, |shard| match epochs {
-        Epochs::One => Epoch(1_000),
-        Epochs::Sequence => Epoch(1_000_000 + u64::from(shard.0)),
-        Epochs::Scattered => Epoch(1 + (anywhere[shard.index()] >> 24)),
+        EpochPattern::One => Epoch(1_000),
+        EpochPattern::Sequence => Epoch(1_000_000 + u64::from(shard.0)),
+        EpochPattern::Scattered => Epoch(1 + (anywhere[shard.index()] >> 24)),
     });
     map
 }
 
-/// The owner of each shard.
+/// Returns the owner of each shard.
 pub(crate) fn owners_only() -> Vec<NodeId> {
-    let map = planned(1, Epochs::One);
+    let map = planned(1, EpochPattern::One);
     map.shards().map(|shard| map.owner(shard).unwrap()).collect()
 }

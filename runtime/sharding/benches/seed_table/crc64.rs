@@ -1,5 +1,5 @@
-//! CRC-64 (ISO), a table of 256 entries, a byte at a time: what Clusterfunk takes from Go's standard library
-//! for its keys.
+//! Byte-wise CRC-64 (ISO) with a 256-entry table, which Clusterfunk takes from Go's standard library to hash
+//! keys.
 
 const POLYNOMIAL: u64 = 0xd800_0000_0000_0000;
 

@@ -1,6 +1,5 @@
-//! The table of figures that Clusterfunk publishes, with its test set: 10,000 shards on 50 nodes. Beside each
-//! of ours stands a reference that does the same the way Clusterfunk does, in the same run on the same
-//! machine.
+//! Reproduces Clusterfunk's published benchmark table with its test set: 10,000 shards on 50 nodes. Each
+//! benchmark has a reference that uses Clusterfunk's approach, measured in the same run on the same machine.
 //!
 //! `cargo bench -p shardloom-sharding --bench seed_table`
 
@@ -18,28 +17,28 @@ use shardloom_sharding::map::ShardMap;
 use shardloom_sharding::map_codec::{decode_changes, decode_map, encode_changes, encode_map};
 use shardloom_sharding::plan::{PlanSettings, plan};
 
-use cluster::{Epochs, NODES, SHARDS, members, owners_only, planned, scattered, settings, zoned};
+use cluster::{EpochPattern, NODES, SHARDS, members, owners_only, planned, scattered, settings, zoned};
 
 fn main() {
-    sizes();
+    print_sizes();
     divan::main();
 }
 
-/// Sizes are not times: they are printed before the table.
-fn sizes() {
-    let of = |replicas, epochs| encode_map(&planned(replicas, epochs)).len();
+/// Prints the encoded sizes before the table of timings.
+fn print_sizes() {
+    let size_of_map = |replicas, epochs| encode_map(&planned(replicas, epochs)).len();
     println!("bytes of a map of {SHARDS} shards on {NODES} nodes");
-    println!("  owners alone                            {:>7}", of(1, Epochs::One));
-    println!("  three replicas                          {:>7}", of(3, Epochs::One));
-    println!("  three replicas, own epochs in sequence  {:>7}", of(3, Epochs::Sequence));
-    println!("  three replicas, own epochs up to 2^40   {:>7}", of(3, Epochs::Scattered));
+    println!("  owners alone                            {:>7}", size_of_map(1, EpochPattern::One));
+    println!("  three replicas                          {:>7}", size_of_map(3, EpochPattern::One));
+    println!("  three replicas, own epochs in sequence  {:>7}", size_of_map(3, EpochPattern::Sequence));
+    println!("  three replicas, own epochs up to 2^40   {:>7}", size_of_map(3, EpochPattern::Scattered));
     println!("  reference: a record per shard, owners   {:>7}", records::encode(&owners_only()).len());
     let first = plan(&ShardMap::new(SHARDS), &members(), &[], &settings(3));
     println!("  the proposal of a first map             {:>7}", encode_changes(&first).unwrap().len());
 }
 
-/// Runs one function over many keys; what is reported per item is one key.
-fn over<K: Copy>(bencher: Bencher<'_, '_>, keys: &[K], shard_of: impl Fn(K, u32) -> u32 + Sync) {
+/// Benchmarks a function over many keys. Each key counts as one item.
+fn bench_keys<K: Copy>(bencher: Bencher<'_, '_>, keys: &[K], shard_of: impl Fn(K, u32) -> u32 + Sync) {
     let shard_count = black_box(SHARDS);
     bencher.counter(ItemsCount::new(keys.len())).bench_local(|| {
         for key in keys {
@@ -54,24 +53,24 @@ mod key_to_shard_integer {
 
     #[divan::bench]
     fn ours(bencher: Bencher<'_, '_>) {
-        over(bencher, &scattered(), |key, count| shard_of_u64(key, count).0);
+        bench_keys(bencher, &scattered(), |key, count| shard_of_u64(key, count).0);
     }
 
     #[divan::bench]
     fn ours_signed(bencher: Bencher<'_, '_>) {
         let keys: Vec<i64> = scattered().iter().map(|key| *key as i64).collect();
-        over(bencher, &keys, |key, count| shard_of_i64(key, count).0);
+        bench_keys(bencher, &keys, |key, count| shard_of_i64(key, count).0);
     }
 
     #[divan::bench]
     fn reference_modulo(bencher: Bencher<'_, '_>) {
-        over(bencher, &scattered(), |key, count| (key % u64::from(count)) as u32);
+        bench_keys(bencher, &scattered(), |key, count| (key % u64::from(count)) as u32);
     }
 
     #[divan::bench]
     fn reference_modulo_of_small_keys(bencher: Bencher<'_, '_>) {
         let keys: Vec<u64> = scattered().iter().map(|key| key >> 40).collect();
-        over(bencher, &keys, |key, count| (key % u64::from(count)) as u32);
+        bench_keys(bencher, &keys, |key, count| (key % u64::from(count)) as u32);
     }
 }
 
@@ -90,7 +89,7 @@ mod key_to_shard_string {
     fn ours(bencher: Bencher<'_, '_>, bytes: usize) {
         let keys = keys(bytes);
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-        over(bencher, &keys, |key, count| shard_of_str(key, count).0);
+        bench_keys(bencher, &keys, |key, count| shard_of_str(key, count).0);
     }
 
     #[divan::bench(args = [8, 16, 64])]
@@ -98,7 +97,7 @@ mod key_to_shard_string {
         let keys = keys(bytes);
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
         let table = crc64::table();
-        over(bencher, &keys, |key, count| {
+        bench_keys(bencher, &keys, |key, count| {
             (crc64::checksum(&table, key.as_bytes()) % u64::from(count)) as u32
         });
     }
@@ -114,20 +113,22 @@ mod shard_to_node {
 
     #[divan::bench]
     fn ours_with_epoch_check(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::Sequence);
-        let asked: Vec<(ShardId, Epoch)> =
+        let map = planned(3, EpochPattern::Sequence);
+        let lookups: Vec<(ShardId, Epoch)> =
             shards().into_iter().map(|shard| (ShardId(shard), map.epoch(ShardId(shard)))).collect();
-        over(bencher, &asked, |(shard, epoch), _| map.lookup(shard, epoch).map_or(0, |node| node.0 as u32));
+        bench_keys(bencher, &lookups, |(shard, epoch), _| {
+            map.lookup(shard, epoch).map_or(0, |node| node.0 as u32)
+        });
     }
 
     #[divan::bench]
     fn reference_array(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::Sequence);
+        let map = planned(3, EpochPattern::Sequence);
         let owners: Vec<NodeId> = map.shards().map(|shard| map.owner(shard).unwrap()).collect();
-        // The same questions, so that what the caller itself reads is as much.
-        let asked: Vec<(ShardId, Epoch)> =
+        // Use the same inputs, so that the caller reads as much memory as above.
+        let lookups: Vec<(ShardId, Epoch)> =
             shards().into_iter().map(|shard| (ShardId(shard), map.epoch(ShardId(shard)))).collect();
-        over(bencher, &asked, |(shard, _), _| owners[shard.index()].0 as u32);
+        bench_keys(bencher, &lookups, |(shard, _), _| owners[shard.index()].0 as u32);
     }
 }
 
@@ -137,13 +138,13 @@ mod encode {
 
     #[divan::bench(args = [1, 3])]
     fn ours(bencher: Bencher<'_, '_>, replicas: u8) {
-        let map = planned(replicas, Epochs::One);
+        let map = planned(replicas, EpochPattern::One);
         bencher.bench_local(|| encode_map(black_box(&map)));
     }
 
     #[divan::bench]
     fn ours_own_epochs(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::Sequence);
+        let map = planned(3, EpochPattern::Sequence);
         bencher.bench_local(|| encode_map(black_box(&map)));
     }
 
@@ -167,7 +168,7 @@ mod encode {
 
     #[divan::bench]
     fn reference_prost_three_replicas(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::One);
+        let map = planned(3, EpochPattern::One);
         bencher.bench_local(|| records::encode_replicated(black_box(&map)));
     }
 }
@@ -178,13 +179,13 @@ mod decode {
 
     #[divan::bench(args = [1, 3])]
     fn ours(bencher: Bencher<'_, '_>, replicas: u8) {
-        let bytes = encode_map(&planned(replicas, Epochs::One));
+        let bytes = encode_map(&planned(replicas, EpochPattern::One));
         bencher.bench_local(|| decode_map(black_box(&bytes)));
     }
 
     #[divan::bench]
     fn ours_own_epochs(bencher: Bencher<'_, '_>) {
-        let bytes = encode_map(&planned(3, Epochs::Sequence));
+        let bytes = encode_map(&planned(3, EpochPattern::Sequence));
         bencher.bench_local(|| decode_map(black_box(&bytes)));
     }
 
@@ -203,7 +204,7 @@ mod decode {
 
     #[divan::bench]
     fn reference_prost_three_replicas(bencher: Bencher<'_, '_>) {
-        let bytes = records::encode_replicated(&planned(3, Epochs::One));
+        let bytes = records::encode_replicated(&planned(3, EpochPattern::One));
         bencher.bench_local(|| records::decode_replicated(black_box(&bytes)));
     }
 }
@@ -229,17 +230,17 @@ mod planning {
         bencher.bench_local(|| plan(black_box(&map), &members, &[], &settings(3)));
     }
 
-    /// One node out, one in.
+    /// Replaces one node with a new one.
     #[divan::bench(args = [1, 3])]
     fn redistribute(bencher: Bencher<'_, '_>, replicas: u8) {
-        let map = planned(replicas, Epochs::One);
+        let map = planned(replicas, EpochPattern::One);
         let members = cluster::one_out_one_in();
         bencher.bench_local(|| plan(black_box(&map), &members, &[], &settings(replicas)));
     }
 
     #[divan::bench]
     fn redistribute_and_apply(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::One);
+        let map = planned(3, EpochPattern::One);
         let members = cluster::one_out_one_in();
         bencher.with_inputs(|| map.clone()).bench_local_values(|mut map| {
             let changes = plan(&map, &members, &[], &settings(3));
@@ -249,38 +250,38 @@ mod planning {
     }
 
     #[divan::bench]
-    fn one_node_silent(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::One);
-        let members = cluster::one_silent();
+    fn one_node_unreachable(bencher: Bencher<'_, '_>) {
+        let map = planned(3, EpochPattern::One);
+        let members = cluster::one_unreachable();
         bencher.bench_local(|| plan(black_box(&map), &members, &[], &settings(3)));
     }
 
     #[divan::bench]
     fn nothing_to_do(bencher: Bencher<'_, '_>) {
-        let (map, members) = (planned(3, Epochs::One), members());
+        let (map, members) = (planned(3, EpochPattern::One), members());
         bencher.bench_local(|| plan(black_box(&map), &members, &[], &settings(3)));
     }
 
     #[divan::bench]
     fn new_weights(bencher: Bencher<'_, '_>) {
-        let (map, members) = (planned(3, Epochs::One), members());
+        let (map, members) = (planned(3, EpochPattern::One), members());
         let weights: Vec<u32> = scattered().iter().map(|key| 1 + (key % 100) as u32).collect();
         bencher.bench_local(|| plan(black_box(&map), &members, &weights, &settings(3)));
     }
 
-    /// No threshold at all: the planner's worst case, which nobody should set.
+    /// A threshold of 0 is the planner's worst case, and not a recommended setting.
     #[divan::bench]
-    fn new_weights_levelled_to_the_letter(bencher: Bencher<'_, '_>) {
-        let (map, members) = (planned(3, Epochs::One), members());
+    fn new_weights_zero_threshold(bencher: Bencher<'_, '_>) {
+        let (map, members) = (planned(3, EpochPattern::One), members());
         let weights: Vec<u32> = scattered().iter().map(|key| 1 + (key % 100) as u32).collect();
         let settings = PlanSettings { threshold_percent: 0, ..settings(3) };
         bencher.bench_local(|| plan(black_box(&map), &members, &weights, &settings));
     }
 
     #[divan::bench]
-    fn one_node_silent_levelled_to_the_letter(bencher: Bencher<'_, '_>) {
-        let map = planned(3, Epochs::One);
-        let members = cluster::one_silent();
+    fn one_node_unreachable_zero_threshold(bencher: Bencher<'_, '_>) {
+        let map = planned(3, EpochPattern::One);
+        let members = cluster::one_unreachable();
         let settings = PlanSettings { threshold_percent: 0, ..settings(3) };
         bencher.bench_local(|| plan(black_box(&map), &members, &[], &settings));
     }

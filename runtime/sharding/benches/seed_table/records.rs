@@ -1,5 +1,5 @@
-//! Protocol buffers with one record per shard: the messages that Clusterfunk writes to its log, and what they
-//! would be with replicas and an epoch.
+//! Protocol buffers with one record per shard: the messages that Clusterfunk writes to its log, and a variant
+//! with replicas and an epoch.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub(crate) struct ReplicatedDistribution {
 
 fn nodes(names: impl Iterator<Item = NodeId>) -> (Vec<WireNode>, BTreeMap<NodeId, i32>) {
     let mut numbers: BTreeMap<NodeId, i32> = names.map(|node| (node, 0)).collect();
-    numbers.values_mut().enumerate().for_each(|(place, number)| *number = place as i32);
+    numbers.values_mut().enumerate().for_each(|(index, number)| *number = index as i32);
     let nodes = numbers.iter().map(|(node, number)| WireNode {
         node_id: *number,
         node_name: node.to_string(),

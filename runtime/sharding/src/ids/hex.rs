@@ -1,14 +1,13 @@
-//! The text of a random identity: exactly 16 hexadecimal digits, written in lower case.
+//! The text form of a random ID: exactly 16 hexadecimal digits, written in lower case.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// How much of a wrong text an error repeats, in characters: enough to recognise it, too little to flood a
-/// log.
-const SHOWN_MAX: usize = 40;
+/// Maximum characters of invalid input that an error quotes: enough to recognise it without flooding a log.
+const QUOTED_CHARS_MAX: usize = 40;
 
-/// The text is not the 16 hexadecimal digits of an identity.
+/// The text is not an ID of 16 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid id {text:?}: expected 16 hexadecimal digits")]
 pub struct ParseIdError {
@@ -19,15 +18,15 @@ pub(super) fn parse(text: &str) -> Result<u64, ParseIdError> {
     let digits = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match u64::from_str_radix(text, 16) {
         Ok(id) if digits => Ok(id),
-        _ => Err(ParseIdError { text: text.chars().take(SHOWN_MAX).collect() }),
+        _ => Err(ParseIdError { text: text.chars().take(QUOTED_CHARS_MAX).collect() }),
     }
 }
 
-pub(super) fn show(id: u64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+pub(super) fn format(id: u64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "{id:016x}")
 }
 
-/// Text for formats that people read, the plain integer for all others.
+/// Serializes as text in human-readable formats, and as a plain integer otherwise.
 pub(super) fn serialize<S: Serializer>(id: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
         serializer.collect_str(&format_args!("{id:016x}"))

@@ -1,15 +1,15 @@
-//! The replicas that a map names, each under a 16-bit slot, with a count of its shards.
+//! The table of a map's replicas, each with a 16-bit slot and its shard counts.
 //!
-//! Slots of replicas without shards are used again, so a map that lives for years stays small.
+//! The slots of replicas without shards are reused, so a long-lived map stays small.
 
 use std::collections::BTreeMap;
 
 use crate::ids::Replica;
 
-/// How many replicas one map can distinguish: all 16-bit numbers except the one that means none.
+/// Maximum number of distinct replicas in a map: all 16-bit values except the one that means none.
 pub(crate) const SLOTS_MAX: usize = u16::MAX as usize;
 
-/// A place in the table.
+/// An index into the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Slot(pub(crate) u16);
 
@@ -21,19 +21,19 @@ impl Slot {
     }
 }
 
-/// What a map stores about one replica.
+/// The shard counts of one replica.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Uses {
-    /// Shards whose owner this is.
+pub(crate) struct ShardCounts {
+    /// The number of shards that it owns.
     pub(crate) owned: u32,
-    /// Shards of which this is a replica; the slot is free when there are none.
+    /// The number of shards that it replicates. The slot is free when this is 0.
     pub(crate) held: u32,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct TableRow {
     pub(crate) replica: Replica,
-    pub(crate) uses: Uses,
+    pub(crate) uses: ShardCounts,
 }
 
 #[derive(Clone, Default)]
@@ -44,21 +44,21 @@ pub(crate) struct ReplicaTable {
 }
 
 impl ReplicaTable {
-    /// A table without free slots, of replicas in ascending order.
-    pub(crate) fn from_sorted(replicas: &[Replica], uses: &[Uses]) -> ReplicaTable {
+    /// Builds a table without free slots from replicas in ascending order.
+    pub(crate) fn from_sorted(replicas: &[Replica], uses: &[ShardCounts]) -> ReplicaTable {
         let rows = replicas.iter().zip(uses);
         let rows = rows.map(|(replica, uses)| TableRow { replica: *replica, uses: *uses });
         let slots = replicas.iter().enumerate().map(|(at, replica)| (*replica, Slot(at as u16)));
         ReplicaTable { rows: rows.collect(), slots: slots.collect(), free: Vec::new() }
     }
 
-    /// All replicas that some shard has, in ascending order, and each slot's place in that order.
+    /// Returns all replicas in use in ascending order, and each slot's index in that order.
     pub(crate) fn sorted(&self) -> (Vec<Replica>, Vec<u16>) {
-        let mut places = vec![0; self.rows.len()];
-        for (place, slot) in self.slots.values().enumerate() {
-            places[slot.index()] = place as u16;
+        let mut indices = vec![0; self.rows.len()];
+        for (index, slot) in self.slots.values().enumerate() {
+            indices[slot.index()] = index as u16;
         }
-        (self.slots.keys().copied().collect(), places)
+        (self.slots.keys().copied().collect(), indices)
     }
 
     #[inline]
@@ -66,23 +66,24 @@ impl ReplicaTable {
         self.rows.get(slot.index()).map(|row| row.replica)
     }
 
-    /// The replica in a slot that some shard holds.
+    /// Returns the replica in a slot that is in use.
     pub(crate) fn at(&self, slot: Slot) -> Replica {
         self.rows[slot.index()].replica
     }
 
-    /// All slots in order, the free ones (with nothing held) included.
+    /// Iterates over all slots in order, including free ones, whose counts are 0.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &TableRow> {
         self.rows.iter()
     }
 
-    /// Counts one more shard for the replica; `None` if it is new and the table is full.
+    /// Increments the replica's shard count and returns its slot, or `None` if it is new and the table is
+    /// full.
     pub(crate) fn hold(&mut self, replica: Replica) -> Option<Slot> {
         if let Some(slot) = self.slots.get(&replica).copied() {
-            self.hold_again(slot);
+            self.hold_slot(slot);
             return Some(slot);
         }
-        let row = TableRow { replica, uses: Uses { owned: 0, held: 1 } };
+        let row = TableRow { replica, uses: ShardCounts { owned: 0, held: 1 } };
         let slot = match self.free.pop() {
             Some(slot) => {
                 self.rows[slot.index()] = row;
@@ -98,7 +99,7 @@ impl ReplicaTable {
         Some(slot)
     }
 
-    pub(crate) fn hold_again(&mut self, slot: Slot) {
+    pub(crate) fn hold_slot(&mut self, slot: Slot) {
         self.rows[slot.index()].uses.held += 1;
     }
 

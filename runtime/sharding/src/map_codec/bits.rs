@@ -1,19 +1,18 @@
-//! Fields of a few bits each, packed into 64-bit words from the lowest bit up.
+//! Bit fields, packed into 64-bit words starting at the lowest bit.
 
-/// How many bytes a packed word takes.
 pub(super) const WORD_BYTES: usize = 8;
 
-/// Returns how many bits the number takes; none for 0.
+/// Returns the bit width of a number, which is 0 for 0.
 pub(super) fn bits_of(number: u64) -> u32 {
     u64::BITS - number.leading_zeros()
 }
 
-/// Returns how many bytes so many fields of so many bits take, all words being whole.
+/// Returns the size of `fields` packed fields of width `bits`, rounded up to whole words.
 pub(super) fn packed_bytes(fields: usize, bits: u32) -> usize {
     (fields * bits as usize).div_ceil(u64::BITS as usize) * WORD_BYTES
 }
 
-/// Appends fields of one width.
+/// Appends fields of a fixed width.
 pub(super) struct BitWriter<'a> {
     out: &'a mut Vec<u8>,
     bits: u32,
@@ -27,7 +26,7 @@ impl<'a> BitWriter<'a> {
         BitWriter { out, bits, word: 0, filled: 0 }
     }
 
-    /// Appends one field; it must fit its width.
+    /// Appends one field, which must fit in the width.
     #[inline]
     pub(super) fn put(&mut self, field: u64) {
         self.word |= field << (self.filled & 63);
@@ -35,20 +34,19 @@ impl<'a> BitWriter<'a> {
         if self.filled >= u64::BITS {
             self.out.extend_from_slice(&self.word.to_le_bytes());
             self.filled -= u64::BITS;
-            // What did not fit: all but the low bits that went out, or nothing if the field ended with the
-            // word.
+            // Carry over the high bits that did not fit, if any.
             self.word = if self.filled == 0 { 0 } else { field >> (self.bits - self.filled) };
         }
     }
 
-    pub(super) fn end(self) {
+    pub(super) fn finish(self) {
         if self.filled > 0 {
             self.out.extend_from_slice(&self.word.to_le_bytes());
         }
     }
 }
 
-/// Reads fields of one width back, in any order, because a running position would have to be kept in memory.
+/// Reads fields of a fixed width by index, which avoids storing a running position in memory.
 #[derive(Clone, Copy)]
 pub(super) struct BitReader<'a> {
     bytes: &'a [u8],
@@ -57,18 +55,18 @@ pub(super) struct BitReader<'a> {
 }
 
 impl<'a> BitReader<'a> {
-    /// Takes bytes of whole words, [`packed_bytes`] of them.
+    /// Creates a reader over whole words, with the length given by [`packed_bytes`].
     pub(super) fn new(bytes: &'a [u8], bits: u32) -> BitReader<'a> {
         let mask = if bits == 0 { 0 } else { u64::MAX >> (u64::BITS - bits) };
         BitReader { bytes, bits, mask }
     }
 
-    /// Returns the largest number that a field can be.
+    /// Returns the largest value that a field can hold.
     pub(super) fn field_max(&self) -> u64 {
         self.mask
     }
 
-    /// Returns one field, or zeroes after the last.
+    /// Returns one field, or 0 past the end.
     #[inline]
     pub(super) fn field(&self, index: usize) -> u64 {
         if self.bits == 0 {
@@ -83,7 +81,7 @@ impl<'a> BitReader<'a> {
         field & self.mask
     }
 
-    /// The eight bytes from there on, as if zeroes followed the last.
+    /// Reads eight bytes at `at`, padding with zeroes past the end.
     #[inline]
     fn word(&self, at: usize) -> u64 {
         let rest = self.bytes.get(at..).unwrap_or(&[]);
@@ -99,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_of_every_width_come_back() {
+    fn fields_of_every_width_round_trip() {
         for bits in 0..=u64::BITS {
             let mask = if bits == 0 { 0 } else { u64::MAX >> (u64::BITS - bits) };
             let fields: Vec<u64> = (1..200u64)
@@ -108,7 +106,7 @@ mod tests {
             let mut out = Vec::new();
             let mut writer = BitWriter::new(&mut out, fields.len(), bits);
             fields.iter().for_each(|field| writer.put(*field));
-            writer.end();
+            writer.finish();
             assert_eq!(out.len(), packed_bytes(fields.len(), bits));
             let reader = BitReader::new(&out, bits);
             assert!(fields.iter().enumerate().all(|(at, field)| reader.field(at) == *field), "{bits} bits");
@@ -116,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_takes_as_many_bits_as_it_has() {
+    fn bits_of_returns_bit_width() {
         assert_eq!([0, 1, 2, 255, 256, u64::MAX].map(bits_of), [0, 1, 2, 8, 9, 64]);
     }
 }

@@ -1,4 +1,4 @@
-//! The sections in between: numbers, and rows of places in the table.
+//! The inner sections of the encoding: numbers, and rows of table indices.
 
 use std::collections::BTreeMap;
 
@@ -6,64 +6,64 @@ use super::bits::{BitReader, BitWriter, bits_of};
 use crate::ids::Replica;
 use crate::map::{REPLICAS_MAX, Slot};
 
-/// A row's columns: the owner's place, or that there is none, and the others' places.
+/// Maximum columns per row: one for the owner, which may be absent, and one for each other replica.
 pub(super) const COLUMNS_MAX: usize = REPLICAS_MAX + 1;
 
-/// The replicas that a list of changes names.
+/// Assigns table indices to the replicas in a list of changes.
 #[derive(Default)]
-pub(super) struct Names {
-    places: BTreeMap<Replica, u16>,
+pub(super) struct ReplicaIndexer {
+    indices: BTreeMap<Replica, u16>,
 }
 
-impl Names {
+impl ReplicaIndexer {
     pub(super) fn add(&mut self, replica: Replica) {
-        self.places.insert(replica, 0);
+        self.indices.insert(replica, 0);
     }
 
-    /// Numbers the replicas in ascending order, and returns them in it.
+    /// Numbers the replicas in ascending order, and returns them in that order.
     pub(super) fn sorted(&mut self) -> Vec<Replica> {
-        self.places.values_mut().enumerate().for_each(|(at, place)| *place = at as u16);
-        self.places.keys().copied().collect()
+        self.indices.values_mut().enumerate().for_each(|(at, table_index)| *table_index = at as u16);
+        self.indices.keys().copied().collect()
     }
 
-    pub(super) fn place(&self, replica: Replica) -> u16 {
-        self.places.get(&replica).copied().unwrap_or(u16::MAX)
+    pub(super) fn index_of(&self, replica: Replica) -> u16 {
+        self.indices.get(&replica).copied().unwrap_or(u16::MAX)
     }
 }
 
-/// Numbers as they are read.
-pub(super) struct Numbers<'a> {
-    least: u64,
-    above: BitReader<'a>,
+/// A reader for a `numbers` section.
+pub(super) struct NumberReader<'a> {
+    min: u64,
+    offsets: BitReader<'a>,
 }
 
-impl<'a> Numbers<'a> {
-    pub(super) fn new(least: u64, above: BitReader<'a>) -> Numbers<'a> {
-        Numbers { least, above }
+impl<'a> NumberReader<'a> {
+    pub(super) fn new(min: u64, offsets: BitReader<'a>) -> NumberReader<'a> {
+        NumberReader { min, offsets }
     }
 
-    /// Whether no field could make a number above 64 bits.
+    /// Whether no field can overflow 64 bits when added to the minimum.
     pub(super) fn all_fit(&self) -> bool {
-        self.least.checked_add(self.above.field_max()).is_some()
+        self.min.checked_add(self.offsets.field_max()).is_some()
     }
 
-    /// Reads one number, all of which fit.
+    /// Reads one number, given that [`NumberReader::all_fit`] holds.
     #[inline]
-    pub(super) fn at_fitting(&self, index: usize) -> u64 {
-        self.least.wrapping_add(self.above.field(index))
+    pub(super) fn at_unchecked(&self, index: usize) -> u64 {
+        self.min.wrapping_add(self.offsets.field(index))
     }
 
-    /// Reads one number; `None` if it is above 64 bits.
+    /// Reads one number, or returns `None` if it overflows 64 bits.
     #[inline]
     pub(super) fn at(&self, index: usize) -> Option<u64> {
-        self.least.checked_add(self.above.field(index))
+        self.min.checked_add(self.offsets.field(index))
     }
 }
 
-/// Rows as they are written, of `C` columns each.
+/// A writer for rows of `C` columns.
 pub(super) struct RowWriter<'a, const C: usize> {
     fields: BitWriter<'a>,
-    /// The bits of one place, where a whole row fits a field; 0 where each place is a field.
+    /// The bit width of one index if a whole row fits in a field, or 0 if each index is its own field.
     shift: u32,
 }
 
@@ -76,108 +76,111 @@ impl<'a, const C: usize> RowWriter<'a, C> {
     }
 
     #[inline(always)]
-    pub(super) fn put(&mut self, places: [u16; C]) {
+    pub(super) fn put(&mut self, indices: [u16; C]) {
         if self.shift > 0 {
-            self.fields.put(places.iter().rev().fold(0, |row, place| row << self.shift | u64::from(*place)));
+            self.fields.put(
+                indices.iter().rev().fold(0, |row, table_index| row << self.shift | u64::from(*table_index)),
+            );
         } else {
-            places.iter().for_each(|place| self.fields.put(u64::from(*place)));
+            indices.iter().for_each(|table_index| self.fields.put(u64::from(*table_index)));
         }
     }
 
-    pub(super) fn end(self) {
-        self.fields.end();
+    pub(super) fn finish(self) {
+        self.fields.finish();
     }
 }
 
-/// How a row's slots are to be understood.
+/// Describes the slots of a decoded row.
 #[derive(Clone, Copy)]
-pub(super) struct Shape {
+pub(super) struct RowShape {
     pub(super) count: u8,
-    /// Whether the first of them is the owner's.
+    /// Whether the first slot is the owner's.
     pub(super) owned: bool,
 }
 
-/// Rows as they are read, of `C` columns each.
+/// A reader for rows of `C` columns.
 pub(super) struct RowReader<const C: usize> {
-    places: Vec<u16>,
+    indices: Vec<u16>,
     none: u16,
-    /// For tables that name several disks of one node: the node of each place, as the first place that names
-    /// it.
+    /// Maps each index to the first index of the same node. Present only if the table has several disks of
+    /// one node.
     nodes: Option<Vec<u16>>,
 }
 
 impl<const C: usize> RowReader<C> {
     pub(super) fn new(table: &[Replica], rows: usize, packed: &[u8]) -> RowReader<C> {
-        let places = unpack::<C>(rows, bits_of(table.len() as u64), packed);
+        let indices = unpack::<C>(rows, bits_of(table.len() as u64), packed);
         let several = table.windows(2).any(|pair| pair[0].node == pair[1].node);
         let first_of = |replica: &Replica| table.partition_point(|entry| entry.node < replica.node) as u16;
         let nodes = several.then(|| table.iter().map(first_of).collect());
-        RowReader { places, none: table.len() as u16, nodes }
+        RowReader { indices, none: table.len() as u16, nodes }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len() / C.max(1)
+        self.indices.len() / C.max(1)
     }
 
-    /// Whether all rows are usual ones.
-    pub(super) fn all_plain(&self) -> bool {
-        C > 0 && self.plain().fold(true, |fine, places| fine & self.is_plain(places))
+    /// Whether every row passes [`RowReader::is_full`].
+    pub(super) fn all_full(&self) -> bool {
+        C > 0 && self.raw_rows().fold(true, |valid, indices| valid & self.is_full(indices))
     }
 
-    /// All rows, as they stand.
-    pub(super) fn plain(&self) -> impl Iterator<Item = &[u16; C]> {
-        self.places.chunks_exact(C.max(1)).filter_map(<[u16]>::first_chunk)
+    /// Iterates over all rows without validation.
+    pub(super) fn raw_rows(&self) -> impl Iterator<Item = &[u16; C]> {
+        self.indices.chunks_exact(C.max(1)).filter_map(<[u16]>::first_chunk)
     }
 
-    /// Reads one row into slots that are all none so far; `None` if no map may say what stands there.
+    /// Decodes one row into `slots`, which must all be `Slot::NONE`. Returns `None` if the row is invalid.
     #[inline]
-    pub(super) fn row(&self, index: usize, slots: &mut [Slot; REPLICAS_MAX]) -> Option<Shape> {
-        let places: &[u16; C] = self.places.get(index * C..)?.first_chunk()?;
-        if !self.is_plain(places) {
-            return self.careful(places, slots);
+    pub(super) fn row(&self, index: usize, slots: &mut [Slot; REPLICAS_MAX]) -> Option<RowShape> {
+        let indices: &[u16; C] = self.indices.get(index * C..)?.first_chunk()?;
+        if !self.is_full(indices) {
+            return self.decode_checked(indices, slots);
         }
-        for (slot, place) in slots.iter_mut().zip(places) {
-            *slot = Slot(*place);
+        for (slot, table_index) in slots.iter_mut().zip(indices) {
+            *slot = Slot(*table_index);
         }
-        Some(Shape { count: C as u8, owned: true })
+        Some(RowShape { count: C as u8, owned: true })
     }
 
-    /// Whether this is the usual row: an owner and others, as many as there are columns.
+    /// Whether this is the common case: a valid row with an owner, and a replica in every column.
     #[inline]
-    fn is_plain(&self, places: &[u16; C]) -> bool {
-        let inside = places.iter().fold(true, |fine, place| fine & (*place < self.none));
-        let others = places.iter().skip(1).fold(true, |fine, place| fine & (*place != places[0]));
-        let ascend = (2..C).fold(true, |fine, at| fine & (places[at - 1] < places[at]));
+    fn is_full(&self, indices: &[u16; C]) -> bool {
+        let inside = indices.iter().fold(true, |valid, table_index| valid & (*table_index < self.none));
+        let others =
+            indices.iter().skip(1).fold(true, |valid, table_index| valid & (*table_index != indices[0]));
+        let ascend = (2..C).fold(true, |valid, at| valid & (indices[at - 1] < indices[at]));
         inside & others & ascend && C > 0 && C <= REPLICAS_MAX && self.nodes.is_none()
     }
 
     #[cold]
-    fn careful(&self, places: &[u16; C], slots: &mut [Slot; REPLICAS_MAX]) -> Option<Shape> {
-        let Some((owner, others)) = places.split_first() else {
-            return Some(Shape { count: 0, owned: false });
+    fn decode_checked(&self, indices: &[u16; C], slots: &mut [Slot; REPLICAS_MAX]) -> Option<RowShape> {
+        let Some((owner, others)) = indices.split_first() else {
+            return Some(RowShape { count: 0, owned: false });
         };
-        let end = others.iter().position(|place| *place == self.none).unwrap_or(others.len());
+        let end = others.iter().position(|table_index| *table_index == self.none).unwrap_or(others.len());
         let (others, padding) = others.split_at(end);
         let own = Some(owner).filter(|owner| **owner != self.none);
         let set = own.into_iter().chain(others);
         let count = set.clone().count();
-        let fine = padding.iter().all(|place| *place == self.none)
+        let valid = padding.iter().all(|table_index| *table_index == self.none)
             && others.is_sorted_by(|a, b| a < b)
             && !own.is_some_and(|own| others.contains(own))
-            && set.clone().all(|place| *place < self.none)
+            && set.clone().all(|table_index| *table_index < self.none)
             && count <= REPLICAS_MAX;
-        if !fine {
+        if !valid {
             return None;
         }
-        for (slot, place) in slots.iter_mut().zip(set) {
-            *slot = Slot(*place);
+        for (slot, table_index) in slots.iter_mut().zip(set) {
+            *slot = Slot(*table_index);
         }
         let shared = self.nodes.as_ref().is_some_and(|nodes| shares_node(&slots[..count], nodes));
-        (!shared).then_some(Shape { count: count as u8, owned: own.is_some() })
+        (!shared).then_some(RowShape { count: count as u8, owned: own.is_some() })
     }
 }
 
-/// The places of all rows, one after the other. Rows that fit a word are read as one field, as they were
+/// Unpacks the indices of all rows into one list. A row that fits in a word is read as one field, as it was
 /// written.
 fn unpack<const C: usize>(rows: usize, bits: u32, packed: &[u8]) -> Vec<u16> {
     let width = C as u32 * bits;
@@ -187,15 +190,15 @@ fn unpack<const C: usize>(rows: usize, bits: u32, packed: &[u8]) -> Vec<u16> {
     }
     let reader = BitReader::new(packed, width);
     let mask = ((1u32 << bits) - 1) as u16;
-    let mut places = vec![0; rows * C];
-    for (at, row) in places.chunks_exact_mut(C.max(1)).enumerate() {
+    let mut indices = vec![0; rows * C];
+    for (at, row) in indices.chunks_exact_mut(C.max(1)).enumerate() {
         let mut field = reader.field(at);
-        for place in row {
-            *place = field as u16 & mask;
+        for table_index in row {
+            *table_index = field as u16 & mask;
             field = field.checked_shr(bits).unwrap_or(0);
         }
     }
-    places
+    indices
 }
 
 fn shares_node(slots: &[Slot], nodes: &[u16]) -> bool {

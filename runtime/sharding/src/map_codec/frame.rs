@@ -1,11 +1,11 @@
-//! The outside of the bytes: magic number, format version, checksum, and the sections in between.
+//! The framing of the encoding: magic number, format version, sections and checksum.
 
 use std::fmt;
 
 use serde::de::{Error, SeqAccess, Visitor};
 
 use super::bits::{BitReader, BitWriter, bits_of, packed_bytes};
-use super::columns::{COLUMNS_MAX, Numbers, RowWriter};
+use super::columns::{COLUMNS_MAX, NumberReader, RowWriter};
 use super::{CodecError, decode_map};
 use crate::ids::{DiskId, NodeId, Replica};
 use crate::map::{SLOTS_MAX, ShardMap};
@@ -15,34 +15,34 @@ const HEAD_BYTES: usize = 5;
 const CHECKSUM_BYTES: usize = 4;
 const TABLE_ENTRY_BYTES: usize = 16;
 
-/// The longest varint of 64 bits.
+/// Maximum size of a 64-bit varint.
 const VARINT_BYTES_MAX: u32 = 10;
 
-/// What the bytes hold.
+/// The kind of content in a frame.
 #[derive(Clone, Copy)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     Map,
     Changes,
 }
 
-impl Kind {
+impl FrameKind {
     fn magic(self) -> &'static [u8; 4] {
         match self {
-            Kind::Map => b"SLmp",
-            Kind::Changes => b"SLch",
+            FrameKind::Map => b"SLmp",
+            FrameKind::Changes => b"SLch",
         }
     }
 }
 
-pub(super) struct Writer {
+pub(super) struct FrameWriter {
     out: Vec<u8>,
 }
 
-impl Writer {
-    pub(super) fn new(kind: Kind) -> Writer {
+impl FrameWriter {
+    pub(super) fn new(kind: FrameKind) -> FrameWriter {
         let mut out = kind.magic().to_vec();
         out.push(FORMAT_VERSION);
-        Writer { out }
+        FrameWriter { out }
     }
 
     pub(super) fn varint(&mut self, mut number: u64) {
@@ -61,16 +61,16 @@ impl Writer {
         }
     }
 
-    /// Writes the numbers, given the least and the most of them.
+    /// Writes a `numbers` section. `range` is their minimum and maximum.
     pub(super) fn numbers(&mut self, range: (u64, u64), numbers: impl ExactSizeIterator<Item = u64>) {
-        let least = range.0.min(range.1);
-        let bits = bits_of(range.1 - least);
-        self.varint(least);
+        let min = range.0.min(range.1);
+        let bits = bits_of(range.1 - min);
+        self.varint(min);
         self.out.push(bits as u8);
         if bits > 0 {
             let mut fields = BitWriter::new(&mut self.out, numbers.len(), bits);
-            numbers.for_each(|number| fields.put(number - least));
-            fields.end();
+            numbers.for_each(|number| fields.put(number - min));
+            fields.finish();
         }
     }
 
@@ -83,23 +83,23 @@ impl Writer {
         self.out.push(C as u8);
         let mut writer = RowWriter::<C>::new(&mut self.out, rows.len(), table_len);
         rows.for_each(|row| writer.put(row));
-        writer.end();
+        writer.finish();
     }
 
-    pub(super) fn close(mut self) -> Vec<u8> {
+    pub(super) fn finish(mut self) -> Vec<u8> {
         let checksum = crc32fast::hash(&self.out);
         self.out.extend_from_slice(&checksum.to_le_bytes());
         self.out
     }
 }
 
-pub(super) struct Reader<'a> {
-    left: &'a [u8],
+pub(super) struct FrameReader<'a> {
+    remaining: &'a [u8],
     bytes: usize,
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn open(kind: Kind, bytes: &'a [u8]) -> Result<Reader<'a>, CodecError> {
+impl<'a> FrameReader<'a> {
+    pub(super) fn open(kind: FrameKind, bytes: &'a [u8]) -> Result<FrameReader<'a>, CodecError> {
         let short = CodecError::Length { bytes: bytes.len() };
         let (head, _) = bytes.split_at_checked(HEAD_BYTES).ok_or(short)?;
         if !head.starts_with(kind.magic()) {
@@ -110,17 +110,17 @@ impl<'a> Reader<'a> {
             return Err(CodecError::Version { version });
         }
         let (covered, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(short)?;
-        let left = covered.get(HEAD_BYTES..).ok_or(short)?;
+        let remaining = covered.get(HEAD_BYTES..).ok_or(short)?;
         if crc32fast::hash(covered) != u32::from_le_bytes(*checksum) {
             return Err(CodecError::Checksum);
         }
-        Ok(Reader { left, bytes: bytes.len() })
+        Ok(FrameReader { remaining, bytes: bytes.len() })
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], CodecError> {
-        let (taken, left) =
-            self.left.split_at_checked(count).ok_or(CodecError::Length { bytes: self.bytes })?;
-        self.left = left;
+        let (taken, remaining) =
+            self.remaining.split_at_checked(count).ok_or(CodecError::Length { bytes: self.bytes })?;
+        self.remaining = remaining;
         Ok(taken)
     }
 
@@ -130,11 +130,11 @@ impl<'a> Reader<'a> {
 
     fn varint(&mut self) -> Result<u64, CodecError> {
         let mut number = 0u64;
-        for place in 0..VARINT_BYTES_MAX {
+        for index in 0..VARINT_BYTES_MAX {
             let byte = self.byte()?;
             let part = u64::from(byte & 0x7f);
-            let shifted = part << (7 * place);
-            if shifted >> (7 * place) != part {
+            let shifted = part << (7 * index);
+            if shifted >> (7 * index) != part {
                 break;
             }
             number |= shifted;
@@ -142,13 +142,13 @@ impl<'a> Reader<'a> {
                 return Ok(number);
             }
         }
-        Err(CodecError::Impossible { what: "a number exceeds 64 bits" })
+        Err(CodecError::Invalid { what: "a number exceeds 64 bits" })
     }
 
-    /// Reads how many things follow, and says `what` is wrong if there are more than `most`.
-    pub(super) fn count(&mut self, most: usize, what: &'static str) -> Result<usize, CodecError> {
+    /// Reads a count. Fails with the message `what` if it exceeds `max`.
+    pub(super) fn count(&mut self, max: usize, what: &'static str) -> Result<usize, CodecError> {
         let count = self.varint()?;
-        usize::try_from(count).ok().filter(|count| *count <= most).ok_or(CodecError::Impossible { what })
+        usize::try_from(count).ok().filter(|count| *count <= max).ok_or(CodecError::Invalid { what })
     }
 
     pub(super) fn table(&mut self) -> Result<Vec<Replica>, CodecError> {
@@ -166,39 +166,39 @@ impl<'a> Reader<'a> {
         if table.is_sorted_by(|a, b| a < b) {
             Ok(table)
         } else {
-            Err(CodecError::Impossible { what: "the replica table is not sorted" })
+            Err(CodecError::Invalid { what: "the replica table is not sorted" })
         }
     }
 
-    pub(super) fn numbers(&mut self, count: usize) -> Result<Numbers<'a>, CodecError> {
-        let least = self.varint()?;
+    pub(super) fn numbers(&mut self, count: usize) -> Result<NumberReader<'a>, CodecError> {
+        let min = self.varint()?;
         let bits = u32::from(self.byte()?);
         if bits > u64::BITS {
-            return Err(CodecError::Impossible { what: "a number exceeds 64 bits" });
+            return Err(CodecError::Invalid { what: "a number exceeds 64 bits" });
         }
         let packed = self.take(packed_bytes(count, bits))?;
-        Ok(Numbers::new(least, BitReader::new(packed, bits)))
+        Ok(NumberReader::new(min, BitReader::new(packed, bits)))
     }
 
-    /// Reads how many columns the rows have, and their bytes.
+    /// Reads the column count and the packed bytes of a `rows` section.
     pub(super) fn rows(&mut self, table_len: usize, count: usize) -> Result<(usize, &'a [u8]), CodecError> {
         let columns = usize::from(self.byte()?);
         if columns > COLUMNS_MAX {
-            return Err(CodecError::Impossible { what: "too many replicas for a shard" });
+            return Err(CodecError::Invalid { what: "too many replicas for a shard" });
         }
         let bits = bits_of(table_len as u64);
         Ok((columns, self.take(packed_bytes(columns * count, bits))?))
     }
 
-    pub(super) fn close(self) -> Result<(), CodecError> {
-        if self.left.is_empty() { Ok(()) } else { Err(CodecError::Length { bytes: self.bytes }) }
+    pub(super) fn finish(self) -> Result<(), CodecError> {
+        if self.remaining.is_empty() { Ok(()) } else { Err(CodecError::Length { bytes: self.bytes }) }
     }
 }
 
-/// Takes a map's bytes from any format, also from those that know lists of numbers only.
-pub(super) struct MapBytes;
+/// Deserializes a map's bytes from any format, including those that represent bytes as a list of numbers.
+pub(super) struct MapVisitor;
 
-impl<'de> Visitor<'de> for MapBytes {
+impl<'de> Visitor<'de> for MapVisitor {
     type Value = ShardMap;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

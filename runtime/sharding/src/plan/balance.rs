@@ -1,4 +1,4 @@
-//! The load of nodes under a map.
+//! Computes the load of each node in a shard map.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +12,19 @@ use crate::map::ShardMap;
 /// The load of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeBalance {
-    /// How much it can carry in comparison to the others.
+    /// The node's capacity relative to the others.
     pub capacity: u32,
-    /// The shards that it owns, and what they weigh together.
+    /// The number of shards that it owns.
     pub owned: u32,
-    /// The weight of these.
+    /// The total weight of the shards that it owns.
     pub owned_weight: u64,
-    /// The shards of which it has a replica.
+    /// The number of shards that it replicates.
     pub held: u32,
-    /// The weight of these.
+    /// The total weight of the shards that it replicates.
     pub held_weight: u64,
 }
 
-/// The load of each member, and of every other node with a replica, under the map. `weights` as for
+/// Returns the load of each member, and of every other node that has a replica. `weights` is as for
 /// [`plan`](super::plan).
 pub fn balance(map: &ShardMap, members: &[Member], weights: &[u32]) -> BTreeMap<NodeId, NodeBalance> {
     let weights = Weights::new(weights, map.shard_count());
@@ -33,7 +33,7 @@ pub fn balance(map: &ShardMap, members: &[Member], weights: &[u32]) -> BTreeMap<
         nodes.entry(member.replica.node).or_default().capacity = member.capacity;
     }
     for shard in map.shards() {
-        let weight = weights.of(shard.0);
+        let weight = weights.get(shard.0);
         if let Some(owner) = map.owner(shard) {
             let node = nodes.entry(owner).or_default();
             node.owned += 1;

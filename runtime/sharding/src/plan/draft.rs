@@ -1,44 +1,44 @@
-//! The map as the plan would leave it: the committed one with the edits made so far.
+//! The planner's working copy of the map: the committed map plus the edits made so far.
 
 use std::collections::BTreeSet;
 
-use super::level::Level;
-use super::peers::{NOBODY, Peer, Peers};
+use super::load_table::LoadTable;
+use super::peers::{NO_PEER, Peer, Peers};
 use super::weights::Weights;
 use crate::change::{Change, Replicas};
 use crate::ids::ShardId;
 use crate::map::{REPLICAS_MAX, ShardMap};
 
-/// Where one shard stands.
+/// One shard's owner and replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Placement {
+pub(super) struct ShardPlacement {
     pub(super) owner: Peer,
     set: [Peer; REPLICAS_MAX],
     count: u8,
 }
 
-impl Placement {
-    /// A shard without replicas so far.
-    pub(super) fn of(owner: Peer) -> Placement {
-        Placement { owner, set: [NOBODY; REPLICAS_MAX], count: 0 }
+impl ShardPlacement {
+    /// Creates a placement with an owner and no replicas yet.
+    pub(super) fn with_owner(owner: Peer) -> ShardPlacement {
+        ShardPlacement { owner, set: [NO_PEER; REPLICAS_MAX], count: 0 }
     }
 
-    /// The peers with a replica, in no particular order.
+    /// Returns the peers that have a replica, in no particular order.
     pub(super) fn set(&self) -> &[Peer] {
         &self.set[..usize::from(self.count)]
     }
 
-    /// Adds a replica, unless the shard has as many as there may be.
+    /// Adds a replica, unless the shard already has the maximum number.
     pub(super) fn add(&mut self, peer: Peer) {
-        if let Some(place) = self.set.get_mut(usize::from(self.count)) {
-            *place = peer;
+        if let Some(slot) = self.set.get_mut(usize::from(self.count)) {
+            *slot = peer;
             self.count += 1;
         }
     }
 
     pub(super) fn replace(&mut self, from: Peer, to: Peer) {
-        if let Some(place) = self.set.iter_mut().find(|peer| **peer == from) {
-            *place = to;
+        if let Some(slot) = self.set.iter_mut().find(|peer| **peer == from) {
+            *slot = to;
         }
     }
 
@@ -47,33 +47,33 @@ impl Placement {
     }
 }
 
-/// The steps of planning, in their order.
+/// The steps of planning, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Step {
+pub(super) enum PlanStep {
     Repair,
     Spread,
-    LevelReplicas,
-    LevelOwners,
+    BalanceReplicas,
+    BalanceOwners,
 }
 
-/// How a change came about.
+/// A shard's old and new placement, and the step that caused the change.
 #[derive(Clone, Copy)]
-pub(super) struct Made {
+pub(super) struct PlacementChange {
     /// The step that first changed the shard.
-    pub(super) step: Step,
-    /// Where it is committed.
-    pub(super) before: Placement,
-    /// Where it is to be.
-    pub(super) after: Placement,
+    pub(super) step: PlanStep,
+    /// The committed placement.
+    pub(super) before: ShardPlacement,
+    /// The planned placement.
+    pub(super) after: ShardPlacement,
 }
 
 #[derive(Clone, Copy)]
 struct Edit {
     shard: u32,
-    placement: Placement,
-    /// The first step that changed it, and so the reason for the change.
-    step: Step,
-    /// The previous owner does not answer, so the next one must already have the log.
+    placement: ShardPlacement,
+    /// The first step that changed the shard, which is the reason for the change.
+    step: PlanStep,
+    /// The previous owner is unreachable, so the next one must already have the log.
     urgent: bool,
 }
 
@@ -81,17 +81,17 @@ pub(super) struct Draft<'a> {
     map: &'a ShardMap,
     pub(super) peers: &'a Peers,
     pub(super) weights: &'a Weights<'a>,
-    /// The weight of the replicas that each peer has.
-    pub(super) held: Level,
-    /// The weight of the shards that each peer owns.
-    pub(super) owned: Level,
-    /// One more than the place of each shard's edit, 0 for none.
+    /// The total weight of each peer's replicas.
+    pub(super) held: LoadTable,
+    /// The total weight of the shards that each peer owns.
+    pub(super) owned: LoadTable,
+    /// For each shard, the index of its edit plus one, or 0 for none.
     edit_of: Vec<u32>,
     edits: Vec<Edit>,
     moves_left: u32,
-    step: Step,
-    /// Shards that must not change for balance.
-    resting: Option<&'a BTreeSet<ShardId>>,
+    step: PlanStep,
+    /// Shards that must not be rebalanced.
+    cooling_down: Option<&'a BTreeSet<ShardId>>,
 }
 
 impl<'a> Draft<'a> {
@@ -99,10 +99,10 @@ impl<'a> Draft<'a> {
         let mut held = vec![0; peers.len()];
         let mut owned = vec![0; peers.len()];
         if weights.is_uniform() {
-            let weight = weights.of(0);
+            let weight = weights.get(0);
             for holder in map.table().iter().enumerate() {
                 let (slot, row) = holder;
-                let peer = usize::from(peers.of_slot(crate::map::Slot(slot as u16)));
+                let peer = usize::from(peers.slot_peer(crate::map::Slot(slot as u16)));
                 if row.uses.held > 0 && peer < peers.len() {
                     held[peer] = u64::from(row.uses.held) * weight;
                     owned[peer] = u64::from(row.uses.owned) * weight;
@@ -110,16 +110,16 @@ impl<'a> Draft<'a> {
             }
         } else {
             for (shard, row) in map.rows().iter().enumerate() {
-                let weight = weights.of(shard as u32);
+                let weight = weights.get(shard as u32);
                 for slot in row.slots() {
-                    held[usize::from(peers.of_slot(*slot))] += weight;
+                    held[usize::from(peers.slot_peer(*slot))] += weight;
                 }
-                if let Some(owner) = owned.get_mut(usize::from(peers.of_slot(row.owner))) {
+                if let Some(owner) = owned.get_mut(usize::from(peers.slot_peer(row.owner))) {
                     *owner += weight;
                 }
             }
         }
-        let (mut held, mut owned) = (Level::new(held.into_iter()), Level::new(owned.into_iter()));
+        let (mut held, mut owned) = (LoadTable::new(held.into_iter()), LoadTable::new(owned.into_iter()));
         for peer in peers.live() {
             held.set_capacity(*peer, peers.capacity(*peer));
             owned.set_capacity(*peer, peers.capacity(*peer));
@@ -134,18 +134,18 @@ impl<'a> Draft<'a> {
             edit_of,
             edits: Vec::new(),
             moves_left: u32::MAX,
-            step: Step::Repair,
-            resting: None,
+            step: PlanStep::Repair,
+            cooling_down: None,
         }
     }
 
-    /// Excludes these shards from changes for balance.
-    pub(super) fn let_rest(&mut self, resting: &'a BTreeSet<ShardId>) {
-        self.resting = Some(resting).filter(|resting| !resting.is_empty());
+    /// Excludes these shards from rebalancing.
+    pub(super) fn set_cooling_down(&mut self, cooling_down: &'a BTreeSet<ShardId>) {
+        self.cooling_down = Some(cooling_down).filter(|cooling_down| !cooling_down.is_empty());
     }
 
     /// Attributes the following changes to this step.
-    pub(super) fn begin(&mut self, step: Step) {
+    pub(super) fn start_step(&mut self, step: PlanStep) {
         self.step = step;
     }
 
@@ -158,31 +158,31 @@ impl<'a> Draft<'a> {
         self.map.shard_count()
     }
 
-    /// Whether the shard has enough replicas, all of them live, and one of them owns it and may do so. By the
-    /// committed map, for shards without edits.
+    /// Whether the shard has enough replicas, all of them are live, and one of them is an eligible owner that
+    /// owns it. Reads the committed map, so it applies only to shards without edits.
     #[inline]
-    pub(super) fn is_whole(&self, shard: u32, replicas: usize) -> bool {
+    pub(super) fn is_healthy(&self, shard: u32, replicas: usize) -> bool {
         let row = &self.map.rows()[shard as usize];
         usize::from(row.replica_count) == replicas
             && row.owner == row.replicas[0]
-            && self.peers.may_own(self.peers.of_slot(row.owner))
+            && self.peers.may_own(self.peers.slot_peer(row.owner))
             && row.slots().iter().all(|slot| self.peers.slot_is_live(*slot))
     }
 
-    /// The shard as the map has it.
+    /// Returns the shard's committed placement.
     #[inline]
-    pub(super) fn committed(&self, shard: u32) -> Placement {
+    pub(super) fn committed(&self, shard: u32) -> ShardPlacement {
         let row = &self.map.rows()[shard as usize];
-        let mut placement = Placement::of(self.peers.of_slot(row.owner));
+        let mut placement = ShardPlacement::with_owner(self.peers.slot_peer(row.owner));
         for slot in row.slots() {
-            placement.add(self.peers.of_slot(*slot));
+            placement.add(self.peers.slot_peer(*slot));
         }
         placement
     }
 
-    /// The shard as it stands now.
+    /// Returns the shard's placement, including edits.
     #[inline]
-    pub(super) fn read(&self, shard: u32) -> Placement {
+    pub(super) fn read(&self, shard: u32) -> ShardPlacement {
         match self.edit(shard) {
             Some(edit) => edit.placement,
             None => self.committed(shard),
@@ -191,46 +191,48 @@ impl<'a> Draft<'a> {
 
     #[inline]
     fn edit(&self, shard: u32) -> Option<&Edit> {
-        let place = self.edit_of[shard as usize].checked_sub(1)?;
-        self.edits.get(place as usize)
+        let index = self.edit_of[shard as usize].checked_sub(1)?;
+        self.edits.get(index as usize)
     }
 
     pub(super) fn is_urgent(&self, shard: u32) -> bool {
         self.edit(shard).is_some_and(|edit| edit.urgent)
     }
 
-    /// Whether all of these may change for balance.
+    /// Whether all of these shards may be rebalanced.
     pub(super) fn may_move(&self, shards: &[u32]) -> bool {
         let new = || shards.iter().filter(|shard| self.edit_of[**shard as usize] == 0);
-        let rests = |shard: &u32| self.resting.is_some_and(|resting| resting.contains(&ShardId(*shard)));
-        new().count() <= self.moves_left as usize && !new().any(rests)
+        let is_cooling_down = |shard: &u32| {
+            self.cooling_down.is_some_and(|cooling_down| cooling_down.contains(&ShardId(*shard)))
+        };
+        new().count() <= self.moves_left as usize && !new().any(is_cooling_down)
     }
 
-    /// Whether enough replicas of the committed map answer to know every acknowledged write: any majority
-    /// contains a replica with it. Otherwise the missing replicas may hold the only copies, so none is given
-    /// up, and nobody can take over.
+    /// Whether enough committed replicas are reachable to recover every acknowledged write, since any
+    /// majority contains a replica that has it. Otherwise the missing replicas may hold the only copies, so
+    /// none is replaced and no node can take over.
     pub(super) fn can_recover(&self, shard: u32) -> bool {
         let committed = self.committed(shard);
         let set = committed.set();
-        set.iter().filter(|peer| self.peers.answers(**peer)).count() >= set.len() - set.len() / 2
+        set.iter().filter(|peer| self.peers.is_reachable(**peer)).count() >= set.len() - set.len() / 2
     }
 
-    /// The shards that have changed so far.
+    /// Returns the shards edited so far.
     pub(super) fn edited(&self) -> Vec<u32> {
         self.edits.iter().map(|edit| edit.shard).collect()
     }
 
-    /// Records that the shard's owner does not answer.
+    /// Records that the shard's owner is unreachable.
     pub(super) fn set_urgent(&mut self, shard: u32) {
-        let place = self.edit_of[shard as usize];
-        if let Some(edit) = place.checked_sub(1).and_then(|place| self.edits.get_mut(place as usize)) {
+        let index = self.edit_of[shard as usize];
+        if let Some(edit) = index.checked_sub(1).and_then(|index| self.edits.get_mut(index as usize)) {
             edit.urgent = true;
         }
     }
 
-    /// Puts the shard there.
-    pub(super) fn write(&mut self, shard: u32, before: Placement, placement: Placement) {
-        let weight = self.weights.of(shard);
+    /// Changes a shard's placement, and updates the loads.
+    pub(super) fn write(&mut self, shard: u32, before: ShardPlacement, placement: ShardPlacement) {
+        let weight = self.weights.get(shard);
         for peer in before.set().iter().filter(|peer| !placement.has(**peer)) {
             self.held.remove(*peer, weight);
         }
@@ -238,15 +240,15 @@ impl<'a> Draft<'a> {
             self.held.add(*peer, weight);
         }
         if before.owner != placement.owner {
-            if before.owner != NOBODY {
+            if before.owner != NO_PEER {
                 self.owned.remove(before.owner, weight);
             }
-            if placement.owner != NOBODY {
+            if placement.owner != NO_PEER {
                 self.owned.add(placement.owner, weight);
             }
         }
         match self.edit_of[shard as usize].checked_sub(1) {
-            Some(place) => self.edits[place as usize].placement = placement,
+            Some(index) => self.edits[index as usize].placement = placement,
             None => {
                 self.edits.push(Edit { shard, placement, step: self.step, urgent: false });
                 self.edit_of[shard as usize] = self.edits.len() as u32;
@@ -256,23 +258,23 @@ impl<'a> Draft<'a> {
     }
 
     /// Moves a replica. If it is the owner's, ownership goes to the least loaded of the other replicas that
-    /// may own the shard, or moves with it.
+    /// may own the shard, or else moves with the replica.
     pub(super) fn move_replica(&mut self, shard: u32, from: Peer, to: Peer) {
         let before = self.read(shard);
         let mut after = before;
         after.replace(from, to);
         if before.owner == from {
             let others = before.set().iter().copied().filter(|peer| *peer != from);
-            after.owner = self.least_owning(others).unwrap_or(to);
+            after.owner = self.least_loaded_owner(others).unwrap_or(to);
         }
         self.write(shard, before, after);
     }
 
-    /// The one that owns least for its capacity, of those that may own shards.
-    pub(super) fn least_owning(&self, peers: impl Iterator<Item = Peer>) -> Option<Peer> {
-        let able = peers.filter(|peer| self.peers.may_own(*peer));
+    /// Returns the eligible owner among `peers` that owns the least relative to its capacity.
+    pub(super) fn least_loaded_owner(&self, peers: impl Iterator<Item = Peer>) -> Option<Peer> {
+        let eligible = peers.filter(|peer| self.peers.may_own(*peer));
         let mut least: Option<(f64, Peer)> = None;
-        for peer in able {
+        for peer in eligible {
             let entry = (self.owned.ratio_with(peer, 1), peer);
             if least.is_none_or(|least| entry < least) {
                 least = Some(entry);
@@ -281,8 +283,8 @@ impl<'a> Draft<'a> {
         least.map(|(_, peer)| peer)
     }
 
-    /// How many replicas of the shard are not in the committed map.
-    pub(super) fn fresh(&self, shard: u32) -> usize {
+    /// Counts the shard's replicas that are not in the committed map.
+    pub(super) fn new_replica_count(&self, shard: u32) -> usize {
         match self.edit(shard) {
             Some(edit) => {
                 let committed = self.committed(shard);
@@ -292,8 +294,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The edits that differ from the map, as changes in ascending order of shards, with how they came about.
-    pub(super) fn into_changes(mut self) -> Vec<(Change, Made)> {
+    /// Returns the edits that differ from the map, as changes in ascending order of shards, each with its
+    /// cause.
+    pub(super) fn into_changes(mut self) -> Vec<(Change, PlacementChange)> {
         if !self.edits.is_sorted_by_key(|edit| edit.shard) {
             self.edits.sort_unstable_by_key(|edit| edit.shard);
         }
@@ -301,7 +304,7 @@ impl<'a> Draft<'a> {
         for edit in &self.edits {
             let committed = self.committed(edit.shard);
             let mut placement = edit.placement;
-            if placement.owner == NOBODY || placement.count == 0 {
+            if placement.owner == NO_PEER || placement.count == 0 {
                 continue;
             }
             let same_set =
@@ -309,8 +312,8 @@ impl<'a> Draft<'a> {
             if same_set && placement.owner == committed.owner {
                 continue;
             }
-            // Peers stand in the order of their names, so this is the order that a map keeps: the owner, then
-            // the others.
+            // Peers are numbered in ID order, so this is the map's canonical order: the owner, then the
+            // others.
             let owner = placement.owner;
             let count = usize::from(placement.count);
             placement.set[..count].sort_unstable_by_key(|peer| (*peer != owner, *peer));
@@ -318,7 +321,7 @@ impl<'a> Draft<'a> {
             let shard = ShardId(edit.shard);
             let base = self.map.epoch(shard);
             let change = Change { shard, base, owner: self.peers.replica(owner).node, replicas };
-            changes.push((change, Made { step: edit.step, before: committed, after: placement }));
+            changes.push((change, PlacementChange { step: edit.step, before: committed, after: placement }));
         }
         changes
     }

@@ -1,14 +1,14 @@
-//! All nodes in a plan: the members, and replicas of the map that do not belong to a member.
+//! The peers of a plan: the members, plus any replicas in the map that do not belong to a member.
 
-use super::{Member, Standing, Zone};
+use super::{Member, MemberStatus, Zone};
 use crate::ids::Replica;
 use crate::map::{ShardMap, Slot};
 
-/// A peer, as a place in [`Peers`]. Peers stand in ascending order of their replicas' names.
+/// An index into [`Peers`]. Peers are sorted by replica ID.
 pub(super) type Peer = u16;
 
-/// Stands for "nobody".
-pub(super) const NOBODY: Peer = Peer::MAX;
+/// Sentinel for "no peer".
+pub(super) const NO_PEER: Peer = Peer::MAX;
 
 pub(super) struct Peers {
     all: Vec<Member>,
@@ -17,8 +17,8 @@ pub(super) struct Peers {
     zone_count: usize,
     live: Vec<Peer>,
     owners: Vec<Peer>,
-    /// The peer of each slot of the map's table, and whether it is live.
-    of_slot: Vec<Peer>,
+    /// The peer for each slot of the map's replica table. `live_slots` records whether that peer is live.
+    slot_peers: Vec<Peer>,
     live_slots: Vec<bool>,
 }
 
@@ -30,42 +30,42 @@ impl Peers {
         let known = all.len();
         for row in map.table().iter().filter(|row| row.uses.held > 0) {
             if all[..known].binary_search_by_key(&row.replica, |member| member.replica).is_err() {
-                let (capacity, zone, standing) = (0, Zone::default(), Standing::Gone);
-                all.push(Member { replica: row.replica, capacity, zone, standing });
+                let (capacity, zone, status) = (0, Zone::default(), MemberStatus::Lost);
+                all.push(Member { replica: row.replica, capacity, zone, status });
             }
         }
-        // A peer is a 16-bit number. Clusters are far smaller. Beyond that, members without replicas are left
-        // out.
-        all.truncate(usize::from(NOBODY));
+        // A peer index has 16 bits, far more than any cluster needs. Beyond that, members without replicas
+        // are dropped.
+        all.truncate(usize::from(NO_PEER));
         all.sort_by_key(|member| member.replica);
         for member in all.iter_mut().filter(|member| member.capacity == 0) {
-            if matches!(member.standing, Standing::Live | Standing::Unfit) {
-                member.standing = Standing::Draining;
+            if matches!(member.status, MemberStatus::Live | MemberStatus::Ineligible) {
+                member.status = MemberStatus::Draining;
             }
         }
-        // An owner that should not own shards is better than none.
-        for kept_out in [Standing::Unfit, Standing::Quarantined] {
-            if all.iter().all(|member| member.standing != Standing::Live) {
-                let able = |member: &&mut Member| member.standing == kept_out && member.capacity > 0;
-                all.iter_mut().filter(able).for_each(|member| member.standing = Standing::Live);
+        // An unsuitable owner is better than no owner.
+        for excluded in [MemberStatus::Ineligible, MemberStatus::Quarantined] {
+            if all.iter().all(|member| member.status != MemberStatus::Live) {
+                let is_eligible = |member: &&mut Member| member.status == excluded && member.capacity > 0;
+                all.iter_mut().filter(is_eligible).for_each(|member| member.status = MemberStatus::Live);
             }
         }
 
-        let place = |replica: &Replica| all.binary_search_by_key(replica, |member| member.replica);
+        let index = |replica: &Replica| all.binary_search_by_key(replica, |member| member.replica);
         let of_slot: Vec<Peer> =
-            map.table().iter().map(|row| place(&row.replica).map_or(NOBODY, |at| at as Peer)).collect();
-        let is_live = |peer: usize| all.get(peer).is_some_and(|member| is_live(member.standing));
+            map.table().iter().map(|row| index(&row.replica).map_or(NO_PEER, |at| at as Peer)).collect();
+        let is_live = |peer: usize| all.get(peer).is_some_and(|member| is_live(member.status));
         let live_slots = of_slot.iter().map(|peer| is_live(usize::from(*peer))).collect();
         let mut names: Vec<Zone> = all.iter().map(|member| member.zone).collect();
         names.sort_unstable();
         names.dedup();
         let zones =
             all.iter().map(|member| names.partition_point(|name| *name < member.zone) as u16).collect();
-        let everybody = || 0..all.len() as Peer;
-        let live = everybody().filter(|peer| is_live(usize::from(*peer))).collect();
-        let may_own = |peer: &Peer| all[usize::from(*peer)].standing == Standing::Live;
-        let owners = everybody().filter(may_own).collect();
-        Peers { zones, zone_count: names.len(), live, owners, of_slot, live_slots, all }
+        let all_peers = || 0..all.len() as Peer;
+        let live = all_peers().filter(|peer| is_live(usize::from(*peer))).collect();
+        let may_own = |peer: &Peer| all[usize::from(*peer)].status == MemberStatus::Live;
+        let owners = all_peers().filter(may_own).collect();
+        Peers { zones, zone_count: names.len(), live, owners, slot_peers: of_slot, live_slots, all }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -76,30 +76,31 @@ impl Peers {
         self.all[usize::from(peer)].replica
     }
 
-    pub(super) fn standing(&self, peer: Peer) -> Standing {
-        self.all[usize::from(peer)].standing
+    pub(super) fn status(&self, peer: Peer) -> MemberStatus {
+        self.all[usize::from(peer)].status
     }
 
-    /// Whether the peer may get new replicas.
+    /// Whether the peer may receive new replicas.
     pub(super) fn is_live(&self, peer: Peer) -> bool {
-        is_live(self.standing(peer))
+        is_live(self.status(peer))
     }
 
-    /// Whether the peer may own shards; never for `NOBODY`.
+    /// Whether the peer may own shards. Returns false for `NO_PEER`.
     pub(super) fn may_own(&self, peer: Peer) -> bool {
-        self.all.get(usize::from(peer)).is_some_and(|member| member.standing == Standing::Live)
+        self.all.get(usize::from(peer)).is_some_and(|member| member.status == MemberStatus::Live)
     }
 
-    /// Whether, after moving this replica, one of them could still own the shard, provided that one can now.
+    /// Whether `set` still has an eligible owner after its replica moves from `from` to `to`, assuming that
+    /// it has one now.
     pub(super) fn keeps_owner(&self, set: &[Peer], from: Peer, to: Peer) -> bool {
         self.may_own(to)
             || !self.may_own(from)
             || set.iter().any(|other| *other != from && self.may_own(*other))
     }
 
-    /// Whether the peer answers, so that its data can be copied.
-    pub(super) fn answers(&self, peer: Peer) -> bool {
-        !matches!(self.standing(peer), Standing::Silent | Standing::Gone)
+    /// Whether the peer is reachable, so that its data can be copied.
+    pub(super) fn is_reachable(&self, peer: Peer) -> bool {
+        !matches!(self.status(peer), MemberStatus::Unreachable | MemberStatus::Lost)
     }
 
     pub(super) fn capacity(&self, peer: Peer) -> u64 {
@@ -114,19 +115,19 @@ impl Peers {
         self.zone_count
     }
 
-    /// All that may take new replicas, in ascending order.
+    /// Returns the peers that may receive new replicas, in ascending order.
     pub(super) fn live(&self) -> &[Peer] {
         &self.live
     }
 
-    /// All that may own shards, in ascending order.
+    /// Returns the peers that may own shards, in ascending order.
     pub(super) fn owners(&self) -> &[Peer] {
         &self.owners
     }
 
-    /// How many nodes may take new replicas.
+    /// Returns the number of nodes that may receive new replicas.
     pub(super) fn live_nodes(&self) -> usize {
-        // Two disks of one node are next to each other.
+        // Two disks of the same node are adjacent in the list.
         self.live.chunk_by(|a, b| self.same_node(*a, *b)).count()
     }
 
@@ -134,25 +135,26 @@ impl Peers {
         self.replica(a).node == self.replica(b).node
     }
 
-    /// Whether one of them is on the peer's node.
-    pub(super) fn meets(&self, peer: Peer, set: &[Peer]) -> bool {
+    /// Whether any peer in `set` is on the same node as `peer`.
+    pub(super) fn shares_node(&self, peer: Peer, set: &[Peer]) -> bool {
         set.iter().any(|other| self.same_node(*other, peer))
     }
 
-    /// Whether an unreachable node has none of these replicas, and may come back and take one.
-    pub(super) fn awaits_others(&self, set: &[Peer]) -> bool {
-        let may_take = |member: &Member| member.standing == Standing::Silent && member.capacity > 0;
-        let silent = self.all.iter().enumerate().filter(|(_, member)| may_take(member));
-        silent.map(|(peer, _)| peer as Peer).any(|peer| !self.meets(peer, set))
+    /// Whether an unreachable node that has no replica in `set` could come back and receive one.
+    pub(super) fn has_unreachable_candidate(&self, set: &[Peer]) -> bool {
+        let is_candidate =
+            |member: &Member| member.status == MemberStatus::Unreachable && member.capacity > 0;
+        let unreachable = self.all.iter().enumerate().filter(|(_, member)| is_candidate(member));
+        unreachable.map(|(peer, _)| peer as Peer).any(|peer| !self.shares_node(peer, set))
     }
 
-    /// How many of them are in the zone.
-    pub(super) fn in_zone(&self, zone: usize, set: &[Peer]) -> usize {
+    /// Counts the peers of `set` that are in `zone`.
+    pub(super) fn count_in_zone(&self, zone: usize, set: &[Peer]) -> usize {
         set.iter().filter(|peer| self.zone(**peer) == zone).count()
     }
 
-    pub(super) fn of_slot(&self, slot: Slot) -> Peer {
-        self.of_slot.get(slot.index()).copied().unwrap_or(NOBODY)
+    pub(super) fn slot_peer(&self, slot: Slot) -> Peer {
+        self.slot_peers.get(slot.index()).copied().unwrap_or(NO_PEER)
     }
 
     #[inline]
@@ -161,6 +163,6 @@ impl Peers {
     }
 }
 
-fn is_live(standing: Standing) -> bool {
-    matches!(standing, Standing::Live | Standing::Unfit)
+fn is_live(status: MemberStatus) -> bool {
+    matches!(status, MemberStatus::Live | MemberStatus::Ineligible)
 }

@@ -1,194 +1,201 @@
-//! Finds places for new replicas: in the zones where the shard has the fewest, the peer with the lowest load
-//! for its capacity.
+//! Chooses peers for new replicas. Among the zones where the shard has the fewest replicas, it picks the peer
+//! with the lowest load for its capacity.
 //!
-//! Each zone has a tournament: a tree whose inner nodes hold the smaller of the two below, so that the
-//! smallest is at the top and a change of load updates one path.
+//! Each zone has a tournament tree. An inner node holds the smaller of its two children, so the minimum is at
+//! the root and a load change updates a single path.
 //!
-//! If empty nodes were filled strictly by load, each node would share its shards with the same few
-//! neighbours, which would get all of its load if it failed. So some noise is added to a node's load while it
-//! is far from its share, which mixes the sets. Near the share the loads are exact.
+//! If empty nodes were filled strictly by load, each node would share its shards with the same few nodes,
+//! which would inherit all of its load if it failed. To mix the replica sets, noise is added to a node's load
+//! while it is far from its share. Near the share, loads are exact.
 
 use super::peers::{Peer, Peers};
 
-/// The size of this noise, in average shards.
-const BLUR_SHARDS: f64 = 8.0;
+/// Magnitude of the noise, in average shard weights.
+const NOISE_SHARDS: f64 = 8.0;
 
-/// From this many average shards before its share, a node's load has no noise, so that shares are met
-/// exactly.
-const SHARP_SHARDS: f64 = 2.0;
+/// A node within this many average shard weights of its share gets no noise, so that shares are met exactly.
+const NOISE_FREE_SHARDS: f64 = 2.0;
 
-/// A key and its leaf, in one word that sorts like the key. The bits of a float above 0 ascend with it, and
-/// its lowest sixteen bits are not needed.
+/// A key and its leaf index, packed into one word that sorts like the key. The bit pattern of a positive
+/// float increases with its value, and the lowest 16 bits are not needed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Entry(u64);
+struct TreeEntry(u64);
 
-impl Entry {
-    const OUT: Entry = Entry(u64::MAX);
-    const LEAF: u64 = 0xffff;
+impl TreeEntry {
+    const EMPTY: TreeEntry = TreeEntry(u64::MAX);
+    const LEAF_MASK: u64 = 0xffff;
 
-    fn new(key: f64, leaf: u16) -> Entry {
-        Entry(key.to_bits() & !Entry::LEAF | u64::from(leaf))
+    fn new(key: f64, leaf: u16) -> TreeEntry {
+        TreeEntry(key.to_bits() & !TreeEntry::LEAF_MASK | u64::from(leaf))
     }
 
     fn leaf(self) -> usize {
-        (self.0 & Entry::LEAF) as usize
+        (self.0 & TreeEntry::LEAF_MASK) as usize
     }
 }
 
 struct Tournament {
-    /// `tree[1]` is the least of all; the children of `n` are `2n` and `2n + 1`; the second half are the
+    /// `tree[1]` is the minimum. The children of `n` are `2n` and `2n + 1`, and the second half holds the
     /// leaves.
-    tree: Vec<Entry>,
+    tree: Vec<TreeEntry>,
     peers: Vec<Peer>,
 }
 
 impl Tournament {
     fn new(peers: Vec<Peer>) -> Tournament {
         let size = peers.len().next_power_of_two().max(2);
-        Tournament { tree: vec![Entry::OUT; 2 * size], peers }
+        Tournament { tree: vec![TreeEntry::EMPTY; 2 * size], peers }
     }
 
-    fn least(&self) -> Option<(Entry, Peer)> {
+    fn minimum(&self) -> Option<(TreeEntry, Peer)> {
         let top = self.tree[1];
-        (top != Entry::OUT).then(|| (top, self.peers[top.leaf()]))
+        (top != TreeEntry::EMPTY).then(|| (top, self.peers[top.leaf()]))
     }
 
     #[inline]
-    fn set(&mut self, leaf: u16, entry: Entry) {
+    fn set(&mut self, leaf: u16, entry: TreeEntry) {
         let mut at = self.tree.len() / 2 + usize::from(leaf);
-        let mut least = entry;
-        self.tree[at] = least;
+        let mut min = entry;
+        self.tree[at] = min;
         while at > 1 {
-            least = least.min(self.tree[at ^ 1]);
+            min = min.min(self.tree[at ^ 1]);
             at /= 2;
-            self.tree[at] = least;
+            self.tree[at] = min;
         }
     }
 }
 
-/// What the picker knows of one peer.
+/// The picker's state for one peer.
 #[derive(Clone, Copy, Default)]
-struct Seat {
+struct PeerState {
     zone: u16,
     leaf: u16,
     load: f64,
     share: f64,
-    /// 1 / capacity; 0 for those that take nothing.
-    inverse: f64,
+    /// 1 / capacity, or 0 for a peer that accepts no replicas.
+    inverse_capacity: f64,
 }
 
 pub(super) struct Picker<'a> {
     peers: &'a Peers,
     zones: Vec<Tournament>,
-    seats: Vec<Seat>,
-    blur: f64,
-    sharp: f64,
-    draws: u64,
+    states: Vec<PeerState>,
+    noise_max: f64,
+    noise_free_range: f64,
+    rng_state: u64,
 }
 
 impl<'a> Picker<'a> {
-    /// `loads` and `shares` are those of the live peers; `mean` is an average shard's weight.
+    /// `load` and `shares` cover the live peers. `mean` is the average shard weight.
     pub(super) fn new(peers: &'a Peers, shares: &[f64], load: impl Fn(Peer) -> u64, mean: f64) -> Picker<'a> {
-        let mut seats = vec![Seat::default(); peers.len()];
+        let mut states = vec![PeerState::default(); peers.len()];
         let mut zones: Vec<Vec<Peer>> = vec![Vec::new(); peers.zone_count()];
         for (peer, share) in peers.live().iter().zip(shares) {
             let zone = peers.zone(*peer);
-            seats[usize::from(*peer)] = Seat {
+            states[usize::from(*peer)] = PeerState {
                 zone: zone as u16,
                 leaf: zones[zone].len() as u16,
                 load: load(*peer) as f64,
                 share: *share,
-                inverse: 1.0 / peers.capacity(*peer) as f64,
+                inverse_capacity: 1.0 / peers.capacity(*peer) as f64,
             };
             zones[zone].push(*peer);
         }
         let zones = zones.into_iter().map(Tournament::new).collect();
-        let mut picker =
-            Picker { peers, zones, seats, blur: BLUR_SHARDS * mean, sharp: SHARP_SHARDS * mean, draws: 0 };
-        peers.live().iter().for_each(|peer| picker.enter(*peer));
+        let mut picker = Picker {
+            peers,
+            zones,
+            states,
+            noise_max: NOISE_SHARDS * mean,
+            noise_free_range: NOISE_FREE_SHARDS * mean,
+            rng_state: 0,
+        };
+        peers.live().iter().for_each(|peer| picker.update_entry(*peer));
         picker
     }
 
-    /// Takes the best place for one more replica of a shard that has these, and counts its weight there.
-    pub(super) fn take(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
-        let mut passed = [None; PASSED_MAX];
-        let mut passed_count = 0;
+    /// Picks the best peer for a new replica of the shard whose replicas are `set`, and adds `weight` to that
+    /// peer's load.
+    pub(super) fn pick(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
+        let mut skipped = [None; SKIPPED_MAX];
+        let mut skipped_count = 0;
         let found = loop {
             let best = self.best(set);
             match best {
-                Some(peer) if self.peers.meets(peer, set) && passed_count < PASSED_MAX => {
-                    let seat = self.seats[usize::from(peer)];
-                    self.zones[usize::from(seat.zone)].set(seat.leaf, Entry::OUT);
-                    passed[passed_count] = Some(peer);
-                    passed_count += 1;
+                Some(peer) if self.peers.shares_node(peer, set) && skipped_count < SKIPPED_MAX => {
+                    let state = self.states[usize::from(peer)];
+                    self.zones[usize::from(state.zone)].set(state.leaf, TreeEntry::EMPTY);
+                    skipped[skipped_count] = Some(peer);
+                    skipped_count += 1;
                 }
-                Some(peer) if self.peers.meets(peer, set) => break None,
+                Some(peer) if self.peers.shares_node(peer, set) => break None,
                 other => break other,
             }
         };
-        passed.into_iter().flatten().for_each(|peer| self.enter(peer));
+        skipped.into_iter().flatten().for_each(|peer| self.update_entry(peer));
         if let Some(peer) = found {
             self.add(peer, weight as f64);
         }
         found
     }
 
-    /// As [`Picker::take`], among peers that may own the shard. Checks each of them, because there is almost
-    /// always one among the best.
-    pub(super) fn take_owner(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
-        let free = self.peers.owners().iter().copied().filter(|peer| !self.peers.meets(*peer, set));
+    /// Like [`Picker::pick`], but considers only peers that may own the shard. A linear scan is enough,
+    /// because the best peers almost always include one.
+    pub(super) fn pick_owner(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
+        let free = self.peers.owners().iter().copied().filter(|peer| !self.peers.shares_node(*peer, set));
         let found = free.min_by(|a, b| {
-            let there = |peer: Peer| self.peers.in_zone(self.peers.zone(peer), set);
+            let zone_replicas = |peer: Peer| self.peers.count_in_zone(self.peers.zone(peer), set);
             let load = |peer: Peer| {
-                let seat = self.seats[usize::from(peer)];
-                seat.load * seat.inverse
+                let state = self.states[usize::from(peer)];
+                state.load * state.inverse_capacity
             };
-            there(*a).cmp(&there(*b)).then(load(*a).total_cmp(&load(*b))).then(a.cmp(b))
+            zone_replicas(*a).cmp(&zone_replicas(*b)).then(load(*a).total_cmp(&load(*b))).then(a.cmp(b))
         })?;
         self.add(found, weight as f64);
         Some(found)
     }
 
-    /// Counts a replica that went away.
+    /// Subtracts the weight of a removed replica from the peer's load.
     pub(super) fn release(&mut self, peer: Peer, weight: u64) {
-        if self.seats[usize::from(peer)].inverse > 0.0 {
+        if self.states[usize::from(peer)].inverse_capacity > 0.0 {
             self.add(peer, -(weight as f64));
         }
     }
 
     fn add(&mut self, peer: Peer, weight: f64) {
-        self.seats[usize::from(peer)].load += weight;
-        self.enter(peer);
+        self.states[usize::from(peer)].load += weight;
+        self.update_entry(peer);
     }
 
     fn best(&self, set: &[Peer]) -> Option<Peer> {
         if let [zone] = &self.zones[..] {
-            return zone.least().map(|(_, peer)| peer);
+            return zone.minimum().map(|(_, peer)| peer);
         }
-        let mut best: Option<(usize, Entry, Peer)> = None;
+        let mut best: Option<(usize, TreeEntry, Peer)> = None;
         for (zone, tournament) in self.zones.iter().enumerate() {
-            let Some((key, peer)) = tournament.least() else { continue };
-            let there = self.peers.in_zone(zone, set);
-            if best.is_none_or(|(fewest, least, _)| (there, key) < (fewest, least)) {
-                best = Some((there, key, peer));
+            let Some((key, peer)) = tournament.minimum() else { continue };
+            let zone_replicas = self.peers.count_in_zone(zone, set);
+            if best.is_none_or(|(fewest, min, _)| (zone_replicas, key) < (fewest, min)) {
+                best = Some((zone_replicas, key, peer));
             }
         }
         best.map(|(_, _, peer)| peer)
     }
 
     #[inline]
-    fn enter(&mut self, peer: Peer) {
-        let seat = self.seats[usize::from(peer)];
-        // Weyl's sequence: cheap, the same every time, and even over any stretch.
-        self.draws = self.draws.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let draw = (self.draws ^ (self.draws >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 11;
-        let blur = (seat.share - seat.load - self.sharp).clamp(0.0, self.blur)
+    fn update_entry(&mut self, peer: Peer) {
+        let state = self.states[usize::from(peer)];
+        // A Weyl sequence is cheap, deterministic and evenly distributed over any range.
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let draw = (self.rng_state ^ (self.rng_state >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 11;
+        let noise = (state.share - state.load - self.noise_free_range).clamp(0.0, self.noise_max)
             * draw as f64
             * (1.0 / (1u64 << 53) as f64);
-        let entry = Entry::new((seat.load + blur).max(0.0) * seat.inverse, seat.leaf);
-        self.zones[usize::from(seat.zone)].set(seat.leaf, entry);
+        let entry = TreeEntry::new((state.load + noise).max(0.0) * state.inverse_capacity, state.leaf);
+        self.zones[usize::from(state.zone)].set(state.leaf, entry);
     }
 }
 
-/// The most peers that one search skips: those of the shard's own nodes, and a few with several disks.
-const PASSED_MAX: usize = 8;
+/// Maximum number of peers that one search skips: the shard's own nodes, plus a few for nodes with several
+/// disks.
+const SKIPPED_MAX: usize = 8;

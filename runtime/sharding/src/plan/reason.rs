@@ -1,57 +1,54 @@
-//! Why a shard changes.
+//! The reasons for planned changes.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Standing;
-use super::draft::{Made, Placement, Step};
-use super::peers::{NOBODY, Peer, Peers};
+use super::MemberStatus;
+use super::draft::{PlacementChange, PlanStep, ShardPlacement};
+use super::peers::{NO_PEER, Peer, Peers};
 use crate::change::Change;
 use crate::ids::NodeId;
 use crate::map::{ShardMap, Slot};
 
-/// A change, and why it is wanted.
+/// A planned change and its reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Planned {
-    /// The change.
+pub struct PlannedChange {
     pub change: Change,
-    /// Why: without it, the shard would stay as it is.
+    /// The reason without which the shard would stay unchanged.
     pub reason: Reason,
 }
 
-/// Why a shard changes. Encoded by position: new ones are only ever added at the end.
+/// The reason for a shard's change. Variants are encoded by position, so add new ones only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reason {
-    /// It has never had an owner.
+    /// The shard has never had an owner.
     New,
-    /// This node, which has it, does not answer, is given up, or is on another disk.
+    /// This node, which holds the shard, is unreachable, is considered lost, or has a different disk.
     NodeLost(NodeId),
-    /// This node, which has it, is draining.
+    /// This node, which holds the shard, is draining.
     NodeDrains(NodeId),
-    /// This node, which owns it, has a full disk.
+    /// This node, which owns the shard, has a full disk.
     DiskFull(NodeId),
-    /// It has too few replicas.
     TooFewReplicas,
-    /// It has too many replicas.
     TooManyReplicas,
-    /// Two of its replicas share a zone unnecessarily.
+    /// Two of the shard's replicas share a zone unnecessarily.
     SpreadsZones,
-    /// This node, which gets it, is still empty.
+    /// This node, which receives the shard, is still empty.
     Newcomer(NodeId),
     /// Some nodes hold more than their share of all replicas, by weight.
     LevelsReplicas,
     /// Some nodes own more than their share of all shards, by weight.
     LevelsOwners,
-    /// This node, which owns it, is in quarantine.
+    /// This node, which owns the shard, is quarantined.
     NodeQuarantined(NodeId),
-    /// This node, which owns it, lacks a label that a workload requires.
+    /// This node, which owns the shard, lacks a label that a workload requires.
     LabelMissing(NodeId),
 }
 
 impl Reason {
-    /// Whether the change is only for balance; others restore owners and replicas.
-    pub fn is_levelling(self) -> bool {
+    /// Whether the change only improves balance. Other changes restore owners and replicas.
+    pub fn is_rebalancing(self) -> bool {
         matches!(
             self,
             Reason::SpreadsZones | Reason::Newcomer(_) | Reason::LevelsReplicas | Reason::LevelsOwners
@@ -63,7 +60,8 @@ impl Reason {
         self.priority() == 0
     }
 
-    /// The order in which waiting moves start, lowest first: missing replicas, other repairs, rebalancing.
+    /// Returns the order in which queued moves start, lowest first: missing replicas, other repairs,
+    /// rebalancing.
     pub(crate) fn priority(self) -> u8 {
         match self {
             Reason::New | Reason::NodeLost(_) | Reason::TooFewReplicas => 0,
@@ -77,7 +75,7 @@ impl Reason {
         }
     }
 
-    /// Its name in the API.
+    /// Returns the name used in the API.
     pub fn name(self) -> &'static str {
         match self {
             Reason::New => "new",
@@ -95,7 +93,7 @@ impl Reason {
         }
     }
 
-    /// All names, for the description of the API.
+    /// All names, for the API description.
     pub const NAMES: [&'static str; 12] = [
         "new",
         "node-lost",
@@ -111,7 +109,7 @@ impl Reason {
         "label-missing",
     ];
 
-    /// The node that it is about, where it is about one.
+    /// Returns the node that the reason refers to, if any.
     pub fn node(self) -> Option<NodeId> {
         match self {
             Reason::NodeLost(node)
@@ -146,14 +144,14 @@ impl fmt::Display for Reason {
     }
 }
 
-/// The reason for a planned change, from how it came about and the wanted number of replicas.
-pub(super) fn of(map: &ShardMap, peers: &Peers, made: &Made, wanted: usize) -> Reason {
-    let Made { step, before, after } = *made;
+/// Derives the reason for a change from the planning step that made it and the desired number of replicas.
+pub(super) fn explain(map: &ShardMap, peers: &Peers, origin: &PlacementChange, wanted: usize) -> Reason {
+    let PlacementChange { step, before, after } = *origin;
     match step {
-        Step::Repair => of_repair(peers, wanted, before),
-        Step::Spread => Reason::SpreadsZones,
-        Step::LevelOwners => Reason::LevelsOwners,
-        Step::LevelReplicas => {
+        PlanStep::Repair => explain_repair(peers, wanted, before),
+        PlanStep::Spread => Reason::SpreadsZones,
+        PlanStep::BalanceOwners => Reason::LevelsOwners,
+        PlanStep::BalanceReplicas => {
             let mut gained = after.set().iter().filter(|peer| !before.has(**peer));
             let newcomer = gained.find(|peer| holds_nothing(map, peers, **peer));
             newcomer
@@ -162,33 +160,36 @@ pub(super) fn of(map: &ShardMap, peers: &Peers, made: &Made, wanted: usize) -> R
     }
 }
 
-fn of_repair(peers: &Peers, wanted: usize, before: Placement) -> Reason {
+fn explain_repair(peers: &Peers, wanted: usize, before: ShardPlacement) -> Reason {
     if before.set().is_empty() {
         return Reason::New;
     }
-    let owner = Some(before.owner).filter(|owner| *owner != NOBODY);
-    let of_owner = owner.and_then(|owner| match peers.standing(owner) {
-        Standing::Live => None,
-        Standing::Silent | Standing::Gone => Some(Reason::NodeLost(peers.replica(owner).node)),
-        Standing::Full => Some(Reason::DiskFull(peers.replica(owner).node)),
-        Standing::Quarantined => Some(Reason::NodeQuarantined(peers.replica(owner).node)),
-        Standing::Unfit => Some(Reason::LabelMissing(peers.replica(owner).node)),
-        Standing::Draining => Some(Reason::NodeDrains(peers.replica(owner).node)),
+    let owner = Some(before.owner).filter(|owner| *owner != NO_PEER);
+    let owner_reason = owner.and_then(|owner| match peers.status(owner) {
+        MemberStatus::Live => None,
+        MemberStatus::Unreachable | MemberStatus::Lost => Some(Reason::NodeLost(peers.replica(owner).node)),
+        MemberStatus::Full => Some(Reason::DiskFull(peers.replica(owner).node)),
+        MemberStatus::Quarantined => Some(Reason::NodeQuarantined(peers.replica(owner).node)),
+        MemberStatus::Ineligible => Some(Reason::LabelMissing(peers.replica(owner).node)),
+        MemberStatus::Draining => Some(Reason::NodeDrains(peers.replica(owner).node)),
     });
-    let with = |standing| before.set().iter().find(|peer| peers.standing(**peer) == standing);
-    let of_others = || {
-        let lost = with(Standing::Gone).map(|peer| Reason::NodeLost(peers.replica(*peer).node));
-        lost.or_else(|| with(Standing::Draining).map(|peer| Reason::NodeDrains(peers.replica(*peer).node)))
+    let find_with_status = |status| before.set().iter().find(|peer| peers.status(**peer) == status);
+    let replica_reason = || {
+        let lost =
+            find_with_status(MemberStatus::Lost).map(|peer| Reason::NodeLost(peers.replica(*peer).node));
+        lost.or_else(|| {
+            find_with_status(MemberStatus::Draining).map(|peer| Reason::NodeDrains(peers.replica(*peer).node))
+        })
     };
-    let of_count = || match before.set().len() {
+    let count_reason = || match before.set().len() {
         count if count > wanted => Reason::TooManyReplicas,
         _ => Reason::TooFewReplicas,
     };
-    of_owner.or_else(of_others).unwrap_or_else(of_count)
+    owner_reason.or_else(replica_reason).unwrap_or_else(count_reason)
 }
 
 fn holds_nothing(map: &ShardMap, peers: &Peers, peer: Peer) -> bool {
     let rows = map.table().iter().enumerate();
-    let mut of_peer = rows.filter(|(slot, _)| peers.of_slot(Slot(*slot as u16)) == peer);
-    of_peer.all(|(_, row)| row.uses.held == 0)
+    let mut peer_rows = rows.filter(|(slot, _)| peers.slot_peer(Slot(*slot as u16)) == peer);
+    peer_rows.all(|(_, row)| row.uses.held == 0)
 }

@@ -1,154 +1,174 @@
-//! Replaces lost replicas, and owners that do not answer.
+//! Replaces lost replicas and unreachable owners.
 
-use super::draft::{Draft, Placement};
-use super::peers::{NOBODY, Peer};
+use super::draft::{Draft, ShardPlacement};
+use super::peers::{NO_PEER, Peer};
 use super::picker::Picker;
-use super::{Standing, shares};
+use super::{MemberStatus, shares};
 
-/// Gives every shard the wanted replicas and an owner, as far as the members allow.
+/// Gives every shard an owner and `wanted` replicas, as far as the members allow.
 pub(super) fn repair(draft: &mut Draft<'_>, wanted: usize) {
-    let whole = wanted.min(draft.peers.live_nodes());
-    let torn: Vec<u32> = (0..draft.shard_count()).filter(|shard| !draft.is_whole(*shard, whole)).collect();
-    if torn.is_empty() {
+    let achievable = wanted.min(draft.peers.live_nodes());
+    let degraded: Vec<u32> =
+        (0..draft.shard_count()).filter(|shard| !draft.is_healthy(*shard, achievable)).collect();
+    if degraded.is_empty() {
         return;
     }
-    let torn = match draft.weights.is_uniform() {
-        true => torn,
+    let degraded = match draft.weights.is_uniform() {
+        true => degraded,
         false => draft
             .weights
             .heaviest_first()
             .into_iter()
-            .filter(|shard| !draft.is_whole(*shard, whole))
+            .filter(|shard| !draft.is_healthy(*shard, achievable))
             .collect(),
     };
-    let once = draft.weights.total();
-    let shares = shares::of_replicas(draft.peers, once.saturating_mul(wanted as u64), once, wanted);
-    let mean = once as f64 / f64::from(draft.shard_count().max(1));
+    let shard_weight_total = draft.weights.total();
+    let shares = shares::replica_shares(
+        draft.peers,
+        shard_weight_total.saturating_mul(wanted as u64),
+        shard_weight_total,
+        wanted,
+    );
+    let mean = shard_weight_total as f64 / f64::from(draft.shard_count().max(1));
     let mut picker = Picker::new(draft.peers, &shares, |peer| draft.held.load(peer), mean);
-    for shard in torn {
+    for shard in degraded {
         let before = draft.committed(shard);
-        let after = repaired(draft, &mut picker, shard, before, wanted);
+        let after = repair_shard(draft, &mut picker, shard, before, wanted);
         if after != before {
             draft.write(shard, before, after);
-            if before.owner != NOBODY && !draft.peers.answers(before.owner) {
+            if before.owner != NO_PEER && !draft.peers.is_reachable(before.owner) {
                 draft.set_urgent(shard);
             }
         }
     }
 }
 
-fn repaired(
+fn repair_shard(
     draft: &Draft<'_>,
     picker: &mut Picker<'_>,
     shard: u32,
-    before: Placement,
+    before: ShardPlacement,
     wanted: usize,
-) -> Placement {
+) -> ShardPlacement {
     if before.set().is_empty() {
-        return placed(draft, picker, draft.weights.of(shard), wanted);
+        return initial_placement(draft, picker, draft.weights.get(shard), wanted);
     }
     let mut after = before;
     if draft.can_recover(shard) {
-        after = with_replicas(draft, picker, draft.weights.of(shard), before, wanted);
+        after = repair_replicas(draft, picker, draft.weights.get(shard), before, wanted);
     }
-    after.owner = owner(draft, before, after);
+    after.owner = choose_owner(draft, before, after);
     after
 }
 
-/// A shard's first replicas and owner.
-fn placed(draft: &Draft<'_>, picker: &mut Picker<'_>, weight: u64, wanted: usize) -> Placement {
-    let mut after = Placement::of(NOBODY);
-    for _ in 0..wanted {
-        let Some(peer) = picker.take(after.set(), weight) else { break };
-        after.add(peer);
-    }
-    let mut after = with_an_owner(draft, picker, weight, after);
-    after.owner = draft.least_owning(after.set().iter().copied()).unwrap_or(NOBODY);
-    after
-}
-
-fn with_replicas(
+/// Chooses a new shard's replicas and owner.
+fn initial_placement(
     draft: &Draft<'_>,
     picker: &mut Picker<'_>,
     weight: u64,
-    before: Placement,
     wanted: usize,
-) -> Placement {
+) -> ShardPlacement {
+    let mut after = ShardPlacement::with_owner(NO_PEER);
+    for _ in 0..wanted {
+        let Some(peer) = picker.pick(after.set(), weight) else { break };
+        after.add(peer);
+    }
+    let mut after = with_eligible_owner(draft, picker, weight, after);
+    after.owner = draft.least_loaded_owner(after.set().iter().copied()).unwrap_or(NO_PEER);
+    after
+}
+
+fn repair_replicas(
+    draft: &Draft<'_>,
+    picker: &mut Picker<'_>,
+    weight: u64,
+    before: ShardPlacement,
+    wanted: usize,
+) -> ShardPlacement {
     let peers = draft.peers;
-    let mut after = Placement::of(before.owner);
-    let stays = |peer: &&Peer| keeps(peers.standing(**peer));
-    let mut kept = before.set().iter().filter(stays).count();
+    let mut after = ShardPlacement::with_owner(before.owner);
+    let stays = |peer: &&Peer| keeps_replicas(peers.status(**peer));
+    let mut remaining = before.set().iter().filter(stays).count();
     let mut dropped = Vec::new();
-    while kept > wanted {
-        let Some(peer) = most_dispensable(draft, before, &dropped) else { break };
+    while remaining > wanted {
+        let Some(peer) = choose_surplus_replica(draft, before, &dropped) else { break };
         picker.release(peer, weight);
         dropped.push(peer);
-        kept -= 1;
+        remaining -= 1;
     }
     for peer in before.set().iter().filter(stays).filter(|peer| !dropped.contains(peer)) {
         after.add(*peer);
     }
     while after.set().len() < wanted {
-        match picker.take(after.set(), weight) {
+        match picker.pick(after.set(), weight) {
             Some(peer) => after.add(peer),
             None => break,
         }
     }
-    let mut after = with_an_owner(draft, picker, weight, after);
-    // A shard has as many replicas as there are nodes left. A node that does not answer counts neither as a
-    // replacement for one that leaves, nor as removed.
-    let writes = |peer: &Peer| peers.answers(*peer) && peers.standing(*peer) != Standing::Full;
-    let all_answer = after.set().iter().all(writes) && !peers.awaits_others(after.set());
-    if !after.set().is_empty() && all_answer {
+    let mut after = with_eligible_owner(draft, picker, weight, after);
+    // The shard may shrink to the number of remaining nodes. But an unreachable node counts neither as a
+    // replacement for a draining node nor as removed.
+    let is_writable = |peer: &Peer| peers.is_reachable(*peer) && peers.status(*peer) != MemberStatus::Full;
+    let all_available = after.set().iter().all(is_writable) && !peers.has_unreachable_candidate(after.set());
+    if !after.set().is_empty() && all_available {
         return after;
     }
-    let leaving = before.set().iter().filter(|peer| peers.standing(**peer) == Standing::Draining);
+    let leaving = before.set().iter().filter(|peer| peers.status(**peer) == MemberStatus::Draining);
     for peer in leaving {
-        if after.set().len() < wanted && !peers.meets(*peer, after.set()) {
+        if after.set().len() < wanted && !peers.shares_node(*peer, after.set()) {
             after.add(*peer);
         }
     }
     after
 }
 
-/// The same, but with a replica that may own the shard. If there is none, an unsuitable replica is replaced;
-/// not the owner's, if another one can be.
-fn with_an_owner(draft: &Draft<'_>, picker: &mut Picker<'_>, weight: u64, placement: Placement) -> Placement {
+/// Ensures that the placement has a replica that may own the shard. If it has none, replaces an ineligible
+/// replica, preferably not the owner's.
+fn with_eligible_owner(
+    draft: &Draft<'_>,
+    picker: &mut Picker<'_>,
+    weight: u64,
+    placement: ShardPlacement,
+) -> ShardPlacement {
     let peers = draft.peers;
     let set = placement.set();
     if set.iter().any(|peer| peers.may_own(*peer)) {
         return placement;
     }
-    let kept_out = set.iter().copied().filter(|peer| {
-        matches!(peers.standing(*peer), Standing::Unfit | Standing::Quarantined | Standing::Full)
+    let ineligible = set.iter().copied().filter(|peer| {
+        matches!(
+            peers.status(*peer),
+            MemberStatus::Ineligible | MemberStatus::Quarantined | MemberStatus::Full
+        )
     });
-    let Some(from) = kept_out.max_by_key(|peer| (*peer != placement.owner, *peer)) else { return placement };
-    let Some(to) = picker.take_owner(set, weight) else { return placement };
+    let Some(from) = ineligible.max_by_key(|peer| (*peer != placement.owner, *peer)) else {
+        return placement;
+    };
+    let Some(to) = picker.pick_owner(set, weight) else { return placement };
     picker.release(from, weight);
     let mut after = placement;
     after.replace(from, to);
     after
 }
 
-/// Whether a node keeps its replicas.
-fn keeps(standing: Standing) -> bool {
-    !matches!(standing, Standing::Draining | Standing::Gone)
+fn keeps_replicas(status: MemberStatus) -> bool {
+    !matches!(status, MemberStatus::Draining | MemberStatus::Lost)
 }
 
-/// The replica to remove if there are too many: one that does not answer, or is on a full or quarantined
-/// node; else one that shares its zone; else the one on the fullest node.
-fn most_dispensable(draft: &Draft<'_>, placement: Placement, dropped: &[Peer]) -> Option<Peer> {
+/// Chooses the replica to remove when there are too many. Prefers one on an unreachable, full or quarantined
+/// node, then one that shares its zone, then the one on the most loaded node.
+fn choose_surplus_replica(draft: &Draft<'_>, placement: ShardPlacement, dropped: &[Peer]) -> Option<Peer> {
     let peers = draft.peers;
-    let stays = |peer: &Peer| keeps(peers.standing(*peer));
+    let stays = |peer: &Peer| keeps_replicas(peers.status(*peer));
     let set: Vec<Peer> =
         placement.set().iter().copied().filter(stays).filter(|peer| !dropped.contains(peer)).collect();
     let rank = |peer: &Peer| {
-        let silent = !peers.is_live(*peer);
-        (silent, peers.in_zone(peers.zone(*peer), &set), draft.held.ratio_with(*peer, 0), *peer)
+        let is_not_live = !peers.is_live(*peer);
+        (is_not_live, peers.count_in_zone(peers.zone(*peer), &set), draft.held.ratio_with(*peer, 0), *peer)
     };
-    let able = set.iter().filter(|peer| peers.may_own(**peer)).count();
+    let eligible_owners = set.iter().filter(|peer| peers.may_own(**peer)).count();
     let candidates = set.iter().copied().filter(|peer| match peers.may_own(*peer) {
-        true => *peer != placement.owner && able > 1,
+        true => *peer != placement.owner && eligible_owners > 1,
         false => true,
     });
     candidates.max_by(|a, b| {
@@ -157,20 +177,21 @@ fn most_dispensable(draft: &Draft<'_>, placement: Placement, dropped: &[Peer]) -
     })
 }
 
-/// The future owner: the current one, if it may own the shard; else a node that has the log; else one that
-/// will have it. If none of them may own it, one that answers; otherwise nothing changes.
-fn owner(draft: &Draft<'_>, before: Placement, after: Placement) -> Peer {
+/// Chooses the next owner. Prefers the current owner if it is eligible, then an eligible node that has the
+/// log, then one that will receive it. If no replica is eligible, picks a reachable one, or else keeps the
+/// current owner.
+fn choose_owner(draft: &Draft<'_>, before: ShardPlacement, after: ShardPlacement) -> Peer {
     let peers = draft.peers;
-    if before.owner != NOBODY && peers.may_own(before.owner) && after.has(before.owner) {
+    if before.owner != NO_PEER && peers.may_own(before.owner) && after.has(before.owner) {
         return before.owner;
     }
     let with_log = after.set().iter().copied().filter(|peer| before.has(*peer));
     draft
-        .least_owning(with_log)
-        .or_else(|| draft.least_owning(after.set().iter().copied()))
+        .least_loaded_owner(with_log)
+        .or_else(|| draft.least_loaded_owner(after.set().iter().copied()))
         .or_else(|| {
-            let leaving = after.set().iter().copied().filter(|peer| peers.answers(*peer));
-            leaving.min_by_key(|peer| (*peer != before.owner, *peer))
+            let reachable = after.set().iter().copied().filter(|peer| peers.is_reachable(*peer));
+            reachable.min_by_key(|peer| (*peer != before.owner, *peer))
         })
         .unwrap_or(before.owner)
 }

@@ -1,6 +1,6 @@
 //! Separates replicas of one shard that share a zone unnecessarily.
 
-use super::draft::{Draft, Placement};
+use super::draft::{Draft, ShardPlacement};
 use super::peers::{Peer, Peers};
 
 /// Moves replicas into emptier zones, one at a time, until every shard is spread as evenly as the zones
@@ -13,7 +13,7 @@ pub(super) fn spread(draft: &mut Draft<'_>) {
         if draft.is_urgent(shard) {
             continue;
         }
-        while let Some((from, to)) = apart(draft, draft.read(shard)) {
+        while let Some((from, to)) = best_move(draft, draft.read(shard)) {
             if !draft.may_move(&[shard]) || !draft.can_recover(shard) {
                 break;
             }
@@ -22,23 +22,26 @@ pub(super) fn spread(draft: &mut Draft<'_>) {
     }
 }
 
-/// How many more replicas the zone of `from` has than that of `to` would have after the move. Above 0 the
-/// move spreads the shard, at 0 it changes nothing.
+/// Returns how many more replicas the zone of `from` has now than the zone of `to` would have after the move.
+/// A positive value improves the spread, and 0 leaves it unchanged.
 pub(super) fn gain(peers: &Peers, set: &[Peer], from: Peer, to: Peer) -> isize {
     if peers.zone_count() < 2 || peers.zone(from) == peers.zone(to) {
         return 0;
     }
-    peers.in_zone(peers.zone(from), set) as isize - peers.in_zone(peers.zone(to), set) as isize - 1
+    peers.count_in_zone(peers.zone(from), set) as isize
+        - peers.count_in_zone(peers.zone(to), set) as isize
+        - 1
 }
 
-/// The replica and the target that spread the shard most; not the owner's replica if another one is as good.
-fn apart(draft: &Draft<'_>, placement: Placement) -> Option<(Peer, Peer)> {
+/// Returns the replica and destination that improve the shard's spread most. On a tie, avoids the owner's
+/// replica.
+fn best_move(draft: &Draft<'_>, placement: ShardPlacement) -> Option<(Peer, Peer)> {
     let peers = draft.peers;
     let set = placement.set();
-    let crowded = |peer: &&Peer| peers.is_live(**peer) && peers.in_zone(peers.zone(**peer), set) > 1;
+    let crowded = |peer: &&Peer| peers.is_live(**peer) && peers.count_in_zone(peers.zone(**peer), set) > 1;
     let moves = set.iter().filter(crowded).flat_map(|from| {
-        let takers = peers.live().iter().filter(|to| !peers.meets(**to, set));
-        let moves = takers.map(|to| (*from, *to)).filter(|(from, to)| gain(peers, set, *from, *to) > 0);
+        let targets = peers.live().iter().filter(|to| !peers.shares_node(**to, set));
+        let moves = targets.map(|to| (*from, *to)).filter(|(from, to)| gain(peers, set, *from, *to) > 0);
         moves.filter(|(from, to)| peers.keeps_owner(set, *from, *to))
     });
     moves.min_by(|a, b| {

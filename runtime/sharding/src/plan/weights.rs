@@ -1,10 +1,10 @@
-//! How heavy each shard is.
+//! Shard weights.
 
-/// The largest weight that a shard may be given: sums over all shards of a cluster stay exact in the
-/// planner's arithmetic, 2^53.
+/// Maximum weight of a shard. It keeps sums over all of a cluster's shards below 2^53, where the planner's
+/// arithmetic is exact.
 pub const WEIGHT_MAX: u32 = 1_000_000_000;
 
-/// The weights of all shards, none of them 0: an idle shard is spread like any other, but last.
+/// The weights of all shards. No weight is 0, so an idle shard is distributed like any other, but last.
 pub(super) struct Weights<'a> {
     given: &'a [u32],
     shard_count: u32,
@@ -21,7 +21,7 @@ impl<'a> Weights<'a> {
         Weights { given, shard_count, uniform: same.then_some(1) }
     }
 
-    pub(super) fn of(&self, shard: u32) -> u64 {
+    pub(super) fn get(&self, shard: u32) -> u64 {
         match self.uniform {
             Some(weight) => u64::from(weight),
             None => u64::from(self.given.get(shard as usize).copied().unwrap_or(1).max(1)),
@@ -35,15 +35,16 @@ impl<'a> Weights<'a> {
     pub(super) fn total(&self) -> u64 {
         match self.uniform {
             Some(weight) => u64::from(weight) * u64::from(self.shard_count),
-            None => (0..self.shard_count).map(|shard| self.of(shard)).sum(),
+            None => (0..self.shard_count).map(|shard| self.get(shard)).sum(),
         }
     }
 
-    /// All shards, the heaviest first: they are the hardest to place, and moving them takes the fewest moves.
+    /// Returns all shards, heaviest first. Heavy shards are the hardest to place, and balancing them takes
+    /// the fewest moves.
     pub(super) fn heaviest_first(&self) -> Vec<u32> {
         let mut shards: Vec<u32> = (0..self.shard_count).collect();
         if !self.is_uniform() {
-            shards.sort_by_key(|shard| std::cmp::Reverse(self.of(*shard)));
+            shards.sort_by_key(|shard| std::cmp::Reverse(self.get(*shard)));
         }
         shards
     }

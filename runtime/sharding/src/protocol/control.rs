@@ -1,7 +1,7 @@
-//! What the control log has decided about shards: the committed map, and pending proposals.
+//! The shard assignments that result from the control log: the committed map and the pending proposals.
 //!
-//! This runs inside the replicated state machine on every node and must give the same result everywhere. So
-//! it depends on nothing but the entries.
+//! This code runs in the replicated state machine on every node and must be deterministic, so it depends only
+//! on the log entries.
 
 use std::collections::BTreeMap;
 
@@ -11,58 +11,57 @@ use crate::map::{REPLICAS_MAX, ShardMap};
 
 use super::rules::{AllRules, Rule, Rules};
 
-/// An owner and replicas under an epoch.
+/// A shard's owner and replicas in one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize)]
 pub struct Assignment {
-    /// The control-log index of the proposal; 0 if there was none.
+    /// The control log index of the proposal, or 0 if there was none.
     pub epoch: Epoch,
-    /// The owner; none only under epoch 0.
+    /// `None` only in epoch 0.
     pub owner: Option<NodeId>,
-    /// The replicas.
     pub replicas: Replicas,
 }
 
 impl Assignment {
-    /// Whether this disk keeps a replica.
+    /// Whether `replica`, a node and its disk, is one of the replicas.
     pub fn has_replica(&self, replica: Replica) -> bool {
         self.replicas.contains(&replica)
     }
 
-    /// Whether this node is the owner, on this disk. With another disk it has no replica, and nothing to own
-    /// the shard with.
+    /// Whether `me` is the owner and is on the assigned disk. On a different disk the node has no replica, so
+    /// it cannot own the shard.
     pub fn is_mine(&self, me: Replica) -> bool {
         self.is_owned_by(me.node) && self.has_replica(me)
     }
 
-    /// Whether this node is the owner.
     pub fn is_owned_by(&self, node: NodeId) -> bool {
         self.owner == Some(node)
     }
 }
 
-/// What the control log says of one shard.
+/// The control state of one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct ShardRow {
-    /// The last effective commit.
+    /// The last commit that took effect.
     pub committed: Assignment,
-    /// The newest valid proposal that is not committed.
+    /// The newest valid proposal, until it is committed.
     pub pending: Option<Assignment>,
-    /// The epoch of the last committed repair, 0 if there was none. Logs that end before it may hold entries
-    /// that were given up.
-    pub repaired: Epoch,
-    /// Whether the pending proposal is a repair: an operator has accepted that something is lost.
-    pub repairs: bool,
+    /// The epoch of the last committed repair, or 0 if there was none. A log that ends before this epoch may
+    /// hold entries that the repair discarded.
+    pub repair_epoch: Epoch,
+    /// Whether the pending proposal is a repair, in which an operator has accepted data loss.
+    pub is_repair_pending: bool,
 }
 
 impl ShardRow {
-    /// The state that nodes work towards: the pending proposal, or else the committed one.
-    pub fn wanted(&self) -> &Assignment {
+    /// Returns the assignment that nodes converge on: the pending proposal if there is one, or else the
+    /// committed assignment.
+    pub fn target(&self) -> &Assignment {
         self.pending.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Applies a proposal; false if it is void.
+    /// Applies a proposal. Returns false if it is void.
     pub fn propose<R: Rules>(&mut self, rules: R, epoch: Epoch, change: &Change) -> bool {
-        if change.base != self.committed.epoch || !stands(change) {
+        if change.base != self.committed.epoch || !is_valid(change) {
             return false;
         }
         if !rules.holds(Rule::BuildOnCommitted)
@@ -75,54 +74,54 @@ impl ShardRow {
         true
     }
 
-    /// Applies a commit that was decided in term `decided` and written in term `written`; false if it has no
-    /// effect.
+    /// Applies a commit that was decided in term `decided` and written in term `written`. Returns false if it
+    /// has no effect.
     pub fn commit<R: Rules>(&mut self, rules: R, epoch: Epoch, decided: Term, written: Term) -> bool {
         if rules.holds(Rule::CommitInItsTerm) && decided != written {
             return false;
         }
-        let names = |pending: &Assignment| pending.epoch == epoch || !rules.holds(Rule::CommitPendingOnly);
-        let Some(pending) = self.pending.take_if(|pending| names(pending)) else { return false };
+        let matches_epoch =
+            |pending: &Assignment| pending.epoch == epoch || !rules.holds(Rule::CommitPendingOnly);
+        let Some(pending) = self.pending.take_if(|pending| matches_epoch(pending)) else { return false };
         self.committed = pending;
         true
     }
 }
 
-/// Whether the change is valid in a map.
-fn stands(change: &Change) -> bool {
+/// Whether a shard map can hold the change.
+fn is_valid(change: &Change) -> bool {
     let replicas = &change.replicas;
     let distinct = replicas.iter().enumerate().all(|(i, a)| replicas[..i].iter().all(|b| a.node != b.node));
     distinct && replicas.len() <= REPLICAS_MAX && replicas.iter().any(|replica| replica.node == change.owner)
 }
 
-/// What the control log says of all shards.
+/// The control state of all shards.
 ///
-/// Serialised, for snapshots of the state machine, as the encoded map and the few pending proposals beside
-/// it.
+/// State machine snapshots store it as the encoded map plus the few pending proposals.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ShardControl {
     #[serde(with = "map_bytes")]
     committed: ShardMap,
     pending: BTreeMap<ShardId, Assignment>,
-    /// Or entry that leases wait for like one.
+    /// The index of the newest proposal, or of a later entry that leases wait for in the same way.
     newest_proposal: Epoch,
-    /// Proposals by which an operator has given up the replicas that they do not name.
+    /// Pending repairs: proposals in which an operator has abandoned all replicas that are not listed.
     repairs: BTreeMap<ShardId, Epoch>,
-    /// The last of them that was committed.
+    /// The last committed repair of each shard.
     repaired: BTreeMap<ShardId, Epoch>,
 }
 
-/// Whether a repair may start a shard without any data, if no replica is left.
+/// Whether a repair may restart a shard empty if none of its replicas survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum NothingLeft {
-    /// Such a change is void.
-    Refuse,
-    /// The shard becomes empty.
-    BeginEmpty,
+pub enum EmptyShardPolicy {
+    /// The change is void.
+    Reject,
+    /// The shard restarts empty.
+    StartEmpty,
 }
 
 impl ShardControl {
-    /// A new cluster's: no shard has ever been set.
+    /// Creates the state of a new cluster, in which no shard is assigned.
     pub fn new(shard_count: u32) -> ShardControl {
         ShardControl {
             committed: ShardMap::new(shard_count),
@@ -133,34 +132,34 @@ impl ShardControl {
         }
     }
 
-    /// The committed map.
     pub fn committed(&self) -> &ShardMap {
         &self.committed
     }
 
-    /// The newest valid proposal for a shard that is not committed.
+    /// Returns the shard's newest valid proposal, unless it has been committed.
     pub fn pending(&self, shard: ShardId) -> Option<&Assignment> {
         self.pending.get(&shard)
     }
 
-    /// All shards that are proposed and not committed, in order.
-    pub fn pendings(&self) -> impl ExactSizeIterator<Item = (ShardId, &Assignment)> {
+    /// Returns all pending proposals, in shard order.
+    pub fn pending_proposals(&self) -> impl ExactSizeIterator<Item = (ShardId, &Assignment)> {
         self.pending.iter().map(|(shard, assignment)| (*shard, assignment))
     }
 
-    /// The control-log index of the newest proposal, void or not, or of a later entry that leases wait for.
+    /// Returns the control log index of the newest proposal, even a void one, or of a later entry that leases
+    /// wait for.
     pub fn newest_proposal(&self) -> Epoch {
         self.newest_proposal
     }
 
-    /// The committed replicas that are left, if an operator has accepted with the pending proposal that all
-    /// others are lost.
+    /// Returns the surviving committed replicas if the pending proposal is a repair, in which an operator has
+    /// accepted the loss of all others.
     pub fn survivors(&self, shard: ShardId) -> Option<Replicas> {
         let pending = self.pending(shard).filter(|at| self.repairs.get(&shard) == Some(&at.epoch))?;
         Some(self.committed.replicas(shard).filter(|replica| pending.has_replica(*replica)).collect())
     }
 
-    /// What is said of one shard.
+    /// Returns the control state of one shard.
     pub fn row(&self, shard: ShardId) -> ShardRow {
         let map = &self.committed;
         let committed = Assignment {
@@ -171,11 +170,11 @@ impl ShardControl {
         let repaired = self.repaired.get(&shard).copied().unwrap_or_default();
         let pending = self.pending.get(&shard).cloned();
         let repairs = pending.as_ref().is_some_and(|at| self.repairs.get(&shard) == Some(&at.epoch));
-        ShardRow { committed, pending, repaired, repairs }
+        ShardRow { committed, pending, repair_epoch: repaired, is_repair_pending: repairs }
     }
 
-    /// As [`ShardControl::apply_commit`], with these rules only.
-    pub fn apply_commit_under<R: Rules>(
+    /// Like [`ShardControl::apply_commit`], but enforces only `rules`.
+    pub fn apply_commit_with_rules<R: Rules>(
         &mut self,
         rules: R,
         (written, decided): (Term, Term),
@@ -189,8 +188,8 @@ impl ShardControl {
                 continue;
             }
             let Assignment { epoch, owner, replicas } = row.committed;
-            // The only possible refusal is a full replica table, since proposals were checked. Then the shard
-            // stays pending on every node alike.
+            // Proposals were validated, so this fails only if the replica table is full. The shard then stays
+            // pending on every node.
             if self.committed.assign(*shard, epoch, owner, &replicas).is_ok() {
                 self.pending.remove(shard);
                 self.repaired.extend(self.repairs.remove(shard).map(|epoch| (*shard, epoch)));
@@ -200,13 +199,13 @@ impl ShardControl {
         changed
     }
 
-    /// Has leases count only on nodes that have applied this entry (rule 16), as if it were a proposal that
-    /// changes no shard.
-    pub fn have_leases_wait(&mut self, index: u64) {
+    /// Makes new leases valid only on nodes that have applied the entry at `index` (rule 16), as if it were a
+    /// proposal that changes no shard.
+    pub fn gate_leases_on(&mut self, index: u64) {
         self.newest_proposal = self.newest_proposal.max(Epoch(index));
     }
 
-    /// Applies `Propose`, which stands at control-log index `index`; says which shards have changed.
+    /// Applies the `Propose` entry at control log index `index`. Returns the shards that changed.
     pub fn apply_propose(&mut self, index: u64, changes: &[Change]) -> Vec<ShardId> {
         let epoch = Epoch(index);
         self.newest_proposal = self.newest_proposal.max(epoch);
@@ -224,28 +223,28 @@ impl ShardControl {
         changed
     }
 
-    /// Applies an operator's repair, which stands at control-log index `index`: a proposal for which the
-    /// committed replicas that it names are enough, however few they are. Returns which shards have changed.
+    /// Applies the operator's repair at control log index `index`. A repair is a proposal that recovers from
+    /// the committed replicas that it lists, however few they are. Returns the shards that changed.
     pub fn apply_repair(
         &mut self,
         index: u64,
         changes: &[Change],
-        nothing_left: NothingLeft,
+        empty_policy: EmptyShardPolicy,
     ) -> Vec<ShardId> {
-        let stands = |change: &&Change| {
-            let is_left = |replica| change.replicas.contains(&replica);
-            nothing_left == NothingLeft::BeginEmpty
-                || self.row(change.shard).committed.replicas.into_iter().any(is_left)
+        let is_allowed = |change: &&Change| {
+            let survives = |replica| change.replicas.contains(&replica);
+            empty_policy == EmptyShardPolicy::StartEmpty
+                || self.row(change.shard).committed.replicas.into_iter().any(survives)
         };
         let known = changes.iter().filter(|change| change.shard.0 < self.committed.shard_count());
-        let standing: Vec<Change> = known.filter(stands).cloned().collect();
-        let changed = self.apply_propose(index, &standing);
+        let allowed: Vec<Change> = known.filter(is_allowed).cloned().collect();
+        let changed = self.apply_propose(index, &allowed);
         self.repairs.extend(changed.iter().map(|shard| (*shard, Epoch(index))));
         changed
     }
 
-    /// Applies `Commit`, which was decided in term `decided` and stands in the control log as written in term
-    /// `written`; says which shards have changed.
+    /// Applies a `Commit` entry that was decided in term `decided` and written to the control log in term
+    /// `written`. Returns the shards that changed.
     pub fn apply_commit(
         &mut self,
         written: Term,
@@ -253,11 +252,11 @@ impl ShardControl {
         epoch: Epoch,
         shards: &[ShardId],
     ) -> Vec<ShardId> {
-        self.apply_commit_under(AllRules, (written, decided), epoch, shards)
+        self.apply_commit_with_rules(AllRules, (written, decided), epoch, shards)
     }
 }
 
-/// The map in its own encoding.
+/// Serializes the map with its own codec.
 mod map_bytes {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
@@ -286,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_on_another_map_than_the_committed_one_is_void() {
+    fn proposal_on_stale_base_is_void() {
         let mut control = ShardControl::new(1);
         assert_eq!(control.apply_propose(5, &[change(0, 1)]), [ShardId(0)]);
         assert_eq!(control.apply_commit(Term(1), Term(1), Epoch(5), &[ShardId(0)]), [ShardId(0)]);
@@ -296,29 +295,29 @@ mod tests {
     }
 
     #[test]
-    fn a_repair_names_who_is_left_until_another_proposal_or_its_commit() {
+    fn repair_tracks_survivors_while_pending() {
         let mut control = ShardControl::new(1);
         let replica = |node| Replica { node: NodeId(node), disk: DiskId(node) };
         let three = Change { replicas: smallvec![replica(1), replica(2), replica(3)], ..change(0, 1) };
         control.apply_propose(5, &[three]);
         control.apply_commit(Term(1), Term(1), Epoch(5), &[ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)), None);
-        assert_eq!(control.apply_repair(6, &[change(4, 3)], NothingLeft::Refuse), [], "another map");
-        assert_eq!(control.apply_repair(7, &[change(5, 9)], NothingLeft::Refuse), [], "nothing is left");
-        assert_eq!(control.apply_repair(8, &[change(5, 3)], NothingLeft::Refuse), [ShardId(0)]);
+        assert_eq!(control.apply_repair(6, &[change(4, 3)], EmptyShardPolicy::Reject), [], "another map");
+        assert_eq!(control.apply_repair(7, &[change(5, 9)], EmptyShardPolicy::Reject), [], "nothing is left");
+        assert_eq!(control.apply_repair(8, &[change(5, 3)], EmptyShardPolicy::Reject), [ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)).unwrap()[..], [replica(3)]);
         control.apply_propose(9, &[change(5, 2)]);
         assert_eq!(control.survivors(ShardId(0)), None, "an ordinary proposal needs its quorum");
-        assert_eq!(control.apply_repair(10, &[change(5, 9)], NothingLeft::BeginEmpty), [ShardId(0)]);
+        assert_eq!(control.apply_repair(10, &[change(5, 9)], EmptyShardPolicy::StartEmpty), [ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)).unwrap()[..], []);
         control.apply_commit(Term(1), Term(1), Epoch(10), &[ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)), None);
         assert_eq!(control.committed().owner(ShardId(0)), Some(NodeId(9)));
-        assert_eq!(control.row(ShardId(0)).repaired, Epoch(10));
+        assert_eq!(control.row(ShardId(0)).repair_epoch, Epoch(10));
     }
 
     #[test]
-    fn a_commit_counts_only_for_the_pending_epoch_and_in_its_own_term() {
+    fn commit_needs_pending_epoch_and_term() {
         let mut control = ShardControl::new(1);
         control.apply_propose(5, &[change(0, 1)]);
         control.apply_propose(6, &[change(0, 2)]);
@@ -326,6 +325,6 @@ mod tests {
         assert_eq!(control.apply_commit(Term(2), Term(1), Epoch(6), &[ShardId(0)]), []);
         assert_eq!(control.apply_commit(Term(2), Term(2), Epoch(6), &[ShardId(0)]), [ShardId(0)]);
         assert_eq!(control.committed().owner(ShardId(0)), Some(NodeId(2)));
-        assert_eq!(control.pendings().len(), 0);
+        assert_eq!(control.pending_proposals().len(), 0);
     }
 }

@@ -1,9 +1,9 @@
-//! When earlier leaders were last heard (rule 17).
+//! Tracks when earlier leaders were last acknowledged (rule 17).
 //!
-//! A leader grants leases only while a quorum accepts its heartbeats. So an earlier leader cannot have
-//! granted a lease later than one `quorum_window` after the last heartbeat that a quorum accepted from it. A
-//! new leader asks the voters for that time and counts from it, not from its own election. So the leases of a
-//! dead leader expire while the next one is being elected.
+//! A leader grants leases only while a quorum accepts its heartbeats. An earlier leader therefore cannot have
+//! granted a lease more than one `quorum_window` after the last heartbeat that a quorum accepted from it. A
+//! new leader asks the voters for that time, and measures its wait from there instead of from its own
+//! election. This lets a dead leader's leases expire during the election.
 
 use std::collections::BTreeSet;
 
@@ -12,36 +12,36 @@ use crate::ids::{NodeId, Term};
 use super::rules::{Rule, Rules};
 use super::timing::Time;
 
-/// What a voter remembers of the leaders that it has heard.
+/// A voter's record of the last heartbeats that it received from leaders.
 #[derive(Clone, Copy, Debug)]
-pub struct LastHeard {
+pub struct LastHeartbeats {
     newest: Term,
     at: Time,
-    /// When a leader of a term before `newest` was last heard.
+    /// Time of the last heartbeat from a term before `newest`.
     earlier: Time,
 }
 
-impl LastHeard {
-    /// For a process that starts now: an earlier process may have heard a leader until now.
-    pub fn new(now: Time) -> LastHeard {
-        LastHeard { newest: Term(0), at: now, earlier: now }
+impl LastHeartbeats {
+    /// Creates the record for a process that starts at `now`. The previous process may have received
+    /// heartbeats until then.
+    pub fn new(now: Time) -> LastHeartbeats {
+        LastHeartbeats { newest: Term(0), at: now, earlier: now }
     }
 
-    /// Notes a heartbeat of this term. Must be called before the heartbeat can be accepted, so that no
-    /// acknowledged one is missing.
-    pub fn heartbeat(&mut self, term: Term, now: Time) {
+    /// Records a heartbeat of `term`. Call this before the heartbeat can be accepted, so that no acknowledged
+    /// heartbeat is missed.
+    pub fn record(&mut self, term: Term, now: Time) {
         if term > self.newest {
             (self.newest, self.earlier) = (term, self.at);
         }
-        // A heartbeat of an older term is refused.
+        // A heartbeat from an older term is rejected.
         if term == self.newest {
             self.at = now;
         }
     }
 
-    /// The latest time at which a leader of an earlier term than this one was heard; none if this term is
-    /// over. To be asked only of a voter that follows that term, because it refuses heartbeats of earlier
-    /// ones.
+    /// Returns the time of the last heartbeat from a term before `term`, or `None` if `term` is over. Call
+    /// this only on a voter that follows `term`, because such a voter rejects heartbeats from earlier terms.
     pub fn before(&self, term: Term) -> Option<Time> {
         match term.cmp(&self.newest) {
             std::cmp::Ordering::Greater => Some(self.at),
@@ -51,23 +51,23 @@ impl LastHeard {
     }
 }
 
-/// The time since which a quorum has heard no earlier leader: a majority of each set of voters has heard none
-/// since. `before` returns this time for one voter, if it is known.
-pub fn quorum_unheard<R: Rules>(
+/// Returns the time since which a majority of each voter set has received no heartbeat from an earlier
+/// leader. `before` returns that time for one voter, if it is known.
+pub fn earlier_leaders_last_contact<R: Rules>(
     rules: R,
     sets: &[BTreeSet<NodeId>],
     before: impl Fn(NodeId) -> Option<Time>,
 ) -> Option<Time> {
-    let said = |set: &BTreeSet<NodeId>| {
-        let mut said: Vec<Time> = set.iter().filter_map(|voter| before(*voter)).collect();
-        said.sort_unstable();
-        said
+    let times = |set: &BTreeSet<NodeId>| {
+        let mut times: Vec<Time> = set.iter().filter_map(|voter| before(*voter)).collect();
+        times.sort_unstable();
+        times
     };
     if !rules.holds(Rule::UnheardByQuorum) {
-        return sets.iter().flat_map(said).min();
+        return sets.iter().flat_map(times).min();
     }
     let majorities: Option<Vec<Time>> =
-        sets.iter().map(|set| said(set).get(set.len() / 2).copied()).collect();
+        sets.iter().map(|set| times(set).get(set.len() / 2).copied()).collect();
     majorities?.into_iter().max()
 }
 
@@ -77,31 +77,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_voter_tells_earlier_leaders_from_the_one_that_asks() {
-        let mut heard = LastHeard::new(Time(5));
+    fn voter_distinguishes_earlier_terms() {
+        let mut heard = LastHeartbeats::new(Time(5));
         assert_eq!(heard.before(Term(1)), Some(Time(5)), "the process before may have heard one until then");
-        heard.heartbeat(Term(3), Time(10));
-        heard.heartbeat(Term(3), Time(20));
+        heard.record(Term(3), Time(10));
+        heard.record(Term(3), Time(20));
         assert_eq!((heard.before(Term(3)), heard.before(Term(4))), (Some(Time(5)), Some(Time(20))));
-        heard.heartbeat(Term(4), Time(30));
-        heard.heartbeat(Term(3), Time(40));
+        heard.record(Term(4), Time(30));
+        heard.record(Term(3), Time(40));
         assert_eq!((heard.before(Term(4)), heard.before(Term(3))), (Some(Time(20)), None));
     }
 
     #[test]
-    fn the_voters_that_have_heard_nobody_for_longest_count_and_must_be_a_majority_of_each_set() {
+    fn last_contact_needs_each_majority() {
         let set = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<BTreeSet<NodeId>>();
-        // Each voter last heard one at the time that equals its number.
-        let unheard = |sets: &[BTreeSet<NodeId>], asked: &[u64]| {
-            quorum_unheard(AllRules, sets, |voter| asked.contains(&voter.0).then_some(Time(voter.0)))
+        // Each voter's last heartbeat time equals its node ID.
+        let last_contact = |sets: &[BTreeSet<NodeId>], replied: &[u64]| {
+            earlier_leaders_last_contact(AllRules, sets, |voter| {
+                replied.contains(&voter.0).then_some(Time(voter.0))
+            })
         };
         let three = [set(&[1, 2, 3])];
-        assert_eq!(unheard(&three, &[1]), None);
-        assert_eq!(unheard(&three, &[1, 3]), Some(Time(3)));
-        assert_eq!(unheard(&three, &[1, 2, 3]), Some(Time(2)));
+        assert_eq!(last_contact(&three, &[1]), None);
+        assert_eq!(last_contact(&three, &[1, 3]), Some(Time(3)));
+        assert_eq!(last_contact(&three, &[1, 2, 3]), Some(Time(2)));
         let changing = [set(&[1, 2, 3]), set(&[3, 4, 5])];
-        assert_eq!(unheard(&changing, &[1, 2, 3]), None);
-        assert_eq!(unheard(&changing, &[1, 2, 3, 4]), Some(Time(4)));
-        assert_eq!(unheard(&[], &[]), None);
+        assert_eq!(last_contact(&changing, &[1, 2, 3]), None);
+        assert_eq!(last_contact(&changing, &[1, 2, 3, 4]), Some(Time(4)));
+        assert_eq!(last_contact(&[], &[]), None);
     }
 }

@@ -1,5 +1,5 @@
-//! The effects that the core of one shard on one node requests. The node core combines them, over all shards,
-//! into few messages and writes.
+//! The effects that one shard's core requests. The node core batches the effects of all shards into a few
+//! messages and writes.
 
 use crate::ids::{Epoch, NodeId, Position, Replica};
 
@@ -9,26 +9,23 @@ use super::record::{Record, SnapshotId, WriteSeq};
 use super::rules::Rules;
 use super::timing::{Time, Timing};
 
-/// What a shard's step needs in addition to the event.
+/// The inputs to a shard's step, other than the event.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<R: Rules> {
+pub struct StepContext<R: Rules> {
     /// This node and its disk.
     pub me: Replica,
-    /// The rules in force.
+    /// The rules to enforce.
     pub rules: R,
-    /// The moment.
     pub now: Time,
-    /// The write that the records of this step go into.
+    /// The write that will contain this step's records.
     pub seq: WriteSeq,
-    /// The spans of time.
     pub timing: Timing,
 }
 
-/// An effect that one shard's core requests; they are carried out in order.
+/// An effect that a shard's core requests. Effects are executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardEffect {
-    /// Seal the shard. The record may be shared with other shards' seals of the same step, and comes before
-    /// all other records.
+    /// Seal the shard. Seals from the same step may share one record, which precedes all other records.
     Seal(Epoch),
     /// Write a record.
     Write(Record),
@@ -36,45 +33,45 @@ pub enum ShardEffect {
     Sealed(Epoch),
     /// Send a range of the log to a replica.
     Append(NodeId, AppendRange),
-    /// Answer an append.
-    Answer(NodeId, Appended),
-    /// Ask a source for its log.
+    /// Reply to an append.
+    AppendReply(NodeId, Appended),
+    /// Request the log from a recovery source.
     Fetch(NodeId, Fetch),
     /// Send a range of the log to a new owner.
-    Give(NodeId, FetchedRange),
+    FetchReply(NodeId, FetchedRange),
     /// Send the state as a snapshot.
     SendSnapshot(NodeId, Epoch),
-    /// Throw a snapshot away.
+    /// Discard a snapshot.
     Discard(SnapshotId),
-    /// A write quorum holds the barrier.
+    /// A write quorum has the barrier.
     Confirm(Epoch),
     /// Calls may start.
     Serving(Epoch),
     /// No call may start or be answered.
     NotServing(Epoch),
-    /// The batch stands here.
+    /// The batch was assigned this log position.
     Sequenced(Epoch, Position),
-    /// The batch is not in the log.
-    Refused(Epoch),
-    /// A write quorum holds the log up to here.
+    /// The batch was not appended to the log.
+    Rejected(Epoch),
+    /// A write quorum has the log up to this position.
     Committed(Epoch, Position),
-    /// The state may take the log up to here.
+    /// The log may be applied to the state up to this position.
     Apply(Position),
-    /// The future owner, a write quorum of the future replicas, and all new replicas are near the tail.
-    Learnt(Epoch),
-    /// They are not near it yet.
-    Learning(Epoch, LearnProgress),
+    /// The future owner, a write quorum of the future replicas, and all new replicas have nearly caught up.
+    CaughtUp(Epoch),
+    /// The learners have not caught up yet.
+    CatchingUp(Epoch, LearnProgress),
 }
 
 impl AppendRange {
-    /// The message for this range, given its entries.
+    /// Builds the message for this range from its entries.
     pub fn with_entries(self, entries: Vec<super::messages::Entry>) -> Append {
         Append { shard: self.shard, previous: self.previous, entries, commit: self.commit }
     }
 }
 
 impl FetchedRange {
-    /// The message for this range, given its entries.
+    /// Builds the message for this range from its entries.
     pub fn with_entries(self, entries: Vec<super::messages::Entry>) -> super::messages::Fetched {
         super::messages::Fetched { shard: self.shard, previous: self.previous, entries, tail: self.tail }
     }

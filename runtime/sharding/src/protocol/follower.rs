@@ -1,100 +1,101 @@
-//! What an owner knows of another replica, or of a learner: what it has, and what to send next.
+//! An owner's view of another replica or learner: its replication progress and the next entries to send.
 
 use crate::ids::{Position, Replica};
 
 use super::effect::ShardEffect;
 use super::log::LogIndex;
 use super::messages::{RANGE_ENTRIES_MAX, ShardEpoch};
-use super::ranges::{AppendRange, Beyond, Transfer};
+use super::ranges::{AppendRange, RetentionCutoff, SnapshotTransfer};
 use super::timing::{Time, Timing};
 
-/// The most entries that an owner sends to one replica before they are acknowledged, so that a slow disk does
-/// not build up a queue.
+/// Maximum number of unacknowledged entries in flight to one replica, so that a slow disk does not build up a
+/// queue.
 pub(super) const UNACKED_ENTRIES_MAX: u64 = 4 * RANGE_ENTRIES_MAX;
 
-/// The most entries that a log keeps for a replica that is behind. Beyond that it is sent a snapshot.
-pub(super) const KEPT_ENTRIES_MAX: u64 = 256 << 10;
+/// Maximum number of entries that the log retains for a lagging replica. A replica that is further behind
+/// gets a snapshot.
+pub(super) const RETAINED_ENTRIES_MAX: u64 = 256 << 10;
 
-/// The same for one that is sent a snapshot, or has got one: what a busy shard writes in half an hour. Another
-/// snapshot would take as long as this one. Each entry takes 16 bytes of the owner's memory.
-pub(super) const KEPT_FOR_COPY_ENTRIES_MAX: u64 = 16 << 20;
+/// The retention limit for a replica that is receiving or has received a snapshot, because another snapshot
+/// would take just as long. A busy shard writes this many entries in half an hour. Each entry takes 16 bytes
+/// of the owner's memory.
+pub(super) const SNAPSHOT_RETAINED_ENTRIES_MAX: u64 = 16 << 20;
 
-/// After this many unanswered messages in a row a replica counts as unreachable, and the log keeps nothing
-/// for it.
-const AWAY_TRIES: u8 = 5;
+/// After this many consecutive unanswered messages, a replica counts as unreachable and the log stops
+/// retaining entries for it.
+const UNREACHABLE_RETRIES: u8 = 5;
 
-/// After this many unanswered messages in a row a replica is reported as lagging. This takes about twenty
-/// seconds, longer than a restart or an election.
-const LAGS_TRIES: u8 = 10;
+/// After this many consecutive unanswered messages, a replica is reported as lagging. This takes about 20
+/// seconds, which is longer than a restart or an election.
+const LAGGING_RETRIES: u8 = 10;
 
-/// The resend interval doubles at most this often: from 200 ms to 3.2 s for an unreachable replica.
+/// Maximum number of times that the resend interval doubles: from 200 ms to 3.2 s for an unreachable replica.
 const RESEND_DOUBLINGS_MAX: u8 = 4;
 
-/// Another replica, or a learner.
+/// The replication state of another replica or a learner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Follower {
-    /// The replica.
     pub(super) replica: Replica,
-    /// Whether it is a replica of the epoch; a learner counts for nothing.
-    pub(super) counts: bool,
+    /// Whether the follower is a replica in this epoch. A learner does not count towards quorums.
+    pub(super) in_quorum: bool,
     /// The next entry to send.
     pub(super) next: Position,
-    /// Up to where it has acknowledged; 0 while nothing is known.
+    /// The highest acknowledged position, or 0 if unknown.
     pub(super) acked: Position,
-    /// The commit that it was last told.
-    pub(super) told: Position,
-    /// When it was last sent something.
-    pub(super) sent: Time,
-    /// How often it was sent something again since it last answered.
-    pub(super) tries: u8,
-    /// It lacks entries that the log no longer has, and is sent the state instead.
-    pub(super) by_snapshot: bool,
-    /// The progress of the current or last snapshot that it is sent.
-    pub(super) transfer: Option<Transfer>,
+    /// The last commit position sent to the follower.
+    pub(super) sent_commit: Position,
+    /// Time of the last message to the follower.
+    pub(super) sent_at: Time,
+    /// Number of resends since the follower last replied.
+    pub(super) retries: u8,
+    /// The follower lacks entries that the log no longer has, so it gets a snapshot instead.
+    pub(super) needs_snapshot: bool,
+    /// Progress of the current or most recent snapshot transfer.
+    pub(super) transfer: Option<SnapshotTransfer>,
 }
 
 impl Follower {
-    /// One that is to be sent the log from `next` on.
-    pub(super) fn new(replica: Replica, counts: bool, next: Position, now: Time) -> Follower {
+    /// Creates a follower whose replication starts at `next`.
+    pub(super) fn new(replica: Replica, in_quorum: bool, next: Position, now: Time) -> Follower {
         Follower {
             replica,
-            counts,
+            in_quorum,
             next,
             acked: Position(0),
-            told: Position(0),
-            sent: now,
-            tries: 0,
-            by_snapshot: false,
+            sent_commit: Position(0),
+            sent_at: now,
+            retries: 0,
+            needs_snapshot: false,
             transfer: None,
         }
     }
 
-    /// Whether it has not answered for so long that everything is sent again.
-    pub(super) fn is_due(&self, now: Time, timing: &Timing) -> bool {
-        now.since(self.sent) >= timing.resend * (1 << self.tries.min(RESEND_DOUBLINGS_MAX))
+    /// Whether the resend timeout has passed without a reply.
+    pub(super) fn is_resend_due(&self, now: Time, timing: &Timing) -> bool {
+        now.since(self.sent_at) >= timing.resend * (1 << self.retries.min(RESEND_DOUBLINGS_MAX))
     }
 
-    /// Whether it lacks something and has not answered for long.
-    pub(super) fn lags(&self, tail: Position) -> bool {
-        self.acked < tail && self.tries >= LAGS_TRIES
+    /// Whether the follower lacks entries and has not replied for a long time.
+    pub(super) fn is_lagging(&self, tail: Position) -> bool {
+        self.acked < tail && self.retries >= LAGGING_RETRIES
     }
 
-    /// The entry after which the log must keep everything for this replica.
-    pub(super) fn needs(&self, tail: Position, beyond: Beyond) -> Option<Position> {
+    /// Returns the position after which the log must retain all entries for this replica.
+    pub(super) fn retain_after(&self, tail: Position, retention: RetentionCutoff) -> Option<Position> {
         let within = |from: Position, entries: u64| from > Position(0) && from.0 + entries >= tail.0;
-        let from = match self.transfer.filter(|_| self.by_snapshot) {
+        let from = match self.transfer.filter(|_| self.needs_snapshot) {
             Some(transfer) => transfer.base.max(self.acked),
             None => self.acked,
         };
-        let (entries_max, given_up) = match self.transfer {
-            Some(_) => (KEPT_FOR_COPY_ENTRIES_MAX, beyond.copied),
-            None => (KEPT_ENTRIES_MAX, beyond.behind),
+        let (entries_max, cutoff) = match self.transfer {
+            Some(_) => (SNAPSHOT_RETAINED_ENTRIES_MAX, retention.snapshot),
+            None => (RETAINED_ENTRIES_MAX, retention.lagging),
         };
-        let here = self.tries < AWAY_TRIES && within(from, entries_max);
-        (here || within(from, UNACKED_ENTRIES_MAX)).then_some(from.max(given_up))
+        let is_active = self.retries < UNREACHABLE_RETRIES && within(from, entries_max);
+        (is_active || within(from, UNACKED_ENTRIES_MAX)).then_some(from.max(cutoff))
     }
 
-    pub(super) fn pump(
+    pub(super) fn replicate(
         &mut self,
         now: Time,
         shard: ShardEpoch,
@@ -103,9 +104,9 @@ impl Follower {
         out: &mut Vec<ShardEffect>,
     ) {
         let last = log.tail().position;
-        while !self.by_snapshot
+        while !self.needs_snapshot
             && self.next <= last
-            && self.next.0 <= self.acked.0.max(self.floor()) + UNACKED_ENTRIES_MAX
+            && self.next.0 <= self.acked.0.max(self.initial_window_start()) + UNACKED_ENTRIES_MAX
         {
             let Some(previous) = log.tail_at(Position(self.next.0 - 1)) else {
                 self.send_snapshot(now, shard, out);
@@ -117,17 +118,18 @@ impl Follower {
                 AppendRange { shard, previous, last: upto, commit },
             ));
             self.next = upto.next();
-            self.sent = now;
-            self.told = commit;
+            self.sent_at = now;
+            self.sent_commit = commit;
         }
     }
 
-    /// Where counting of unacknowledged entries begins while nothing has been acknowledged.
-    pub(super) fn floor(&self) -> u64 {
+    /// Returns the position from which unacknowledged entries are counted before the first acknowledgement.
+    pub(super) fn initial_window_start(&self) -> u64 {
         if self.acked == Position(0) { self.next.0 } else { 0 }
     }
 
-    /// Sends an empty append, to find out whether the entry before `next` matches, or to pass on the commit.
+    /// Sends an empty append, either to check whether the entry before `next` matches or to propagate the
+    /// commit position.
     pub(super) fn probe(
         &mut self,
         now: Time,
@@ -137,13 +139,13 @@ impl Follower {
         out: &mut Vec<ShardEffect>,
     ) {
         if self.next > log.tail().position && log.tail_at(Position(self.next.0 - 1)).is_some() {
-            self.ask(now, shard, commit, log, out);
+            self.send_empty_append(now, shard, commit, log, out);
         }
     }
 
-    /// Sends no entry, to hear what it has of all that it was sent: that may only be late. Nothing is sent twice while it is on
-    /// its way, or a replica under load would get the more, the slower it is.
-    pub(super) fn ask(
+    /// Sends an empty append to learn which of the sent entries have arrived, since they may only be delayed.
+    /// Entries in flight are not resent, because a slow replica would otherwise get even more load.
+    pub(super) fn send_empty_append(
         &mut self,
         now: Time,
         shard: ShardEpoch,
@@ -157,13 +159,13 @@ impl Follower {
         };
         let range = AppendRange { shard, previous, last: previous.position, commit };
         out.push(ShardEffect::Append(self.replica.node, range));
-        self.sent = now;
-        self.told = commit;
+        self.sent_at = now;
+        self.sent_commit = commit;
     }
 
     pub(super) fn send_snapshot(&mut self, now: Time, shard: ShardEpoch, out: &mut Vec<ShardEffect>) {
-        self.by_snapshot = true;
-        self.sent = now;
+        self.needs_snapshot = true;
+        self.sent_at = now;
         out.push(ShardEffect::SendSnapshot(self.replica.node, shard.epoch));
     }
 }
@@ -174,7 +176,7 @@ mod tests {
     use crate::ids::{DiskId, NodeId};
 
     const TAIL: Position = Position(100_000);
-    const ROOM: Beyond = Beyond { behind: Position(0), copied: Position(0) };
+    const NO_CUTOFF: RetentionCutoff = RetentionCutoff { lagging: Position(0), snapshot: Position(0) };
 
     fn follower() -> Follower {
         let replica = Replica { node: NodeId(2), disk: DiskId(3) };
@@ -182,54 +184,65 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_kept_from_the_base_of_a_snapshot_that_is_on_its_way() {
+    fn log_is_retained_from_snapshot_base() {
         let mut follower = follower();
-        assert_eq!(follower.needs(TAIL, ROOM), None);
-        follower.by_snapshot = true;
-        follower.transfer = Some(Transfer { base: Position(7_000), sent_bytes: 0, whole_bytes: 9 });
-        assert_eq!(follower.needs(TAIL, ROOM), Some(Position(7_000)));
-        follower.by_snapshot = false;
+        assert_eq!(follower.retain_after(TAIL, NO_CUTOFF), None);
+        follower.needs_snapshot = true;
+        follower.transfer = Some(SnapshotTransfer { base: Position(7_000), sent_bytes: 0, total_bytes: 9 });
+        assert_eq!(follower.retain_after(TAIL, NO_CUTOFF), Some(Position(7_000)));
+        follower.needs_snapshot = false;
         follower.acked = Position(7_000);
-        assert_eq!(follower.needs(TAIL, ROOM), Some(Position(7_000)), "it has the snapshot, and catches up");
+        assert_eq!(
+            follower.retain_after(TAIL, NO_CUTOFF),
+            Some(Position(7_000)),
+            "it has the snapshot, and catches up"
+        );
     }
 
     #[test]
-    fn one_lags_that_lacks_something_and_does_not_answer_for_long() {
+    fn unresponsive_follower_is_lagging() {
         let timing = Timing::DEFAULT;
         let mut follower = follower();
         let mut now = Time(0);
-        while !follower.lags(TAIL) {
+        while !follower.is_lagging(TAIL) {
             now = now + timing.tick;
-            if follower.is_due(now, &timing) {
-                (follower.sent, follower.tries) = (now, follower.tries + 1);
+            if follower.is_resend_due(now, &timing) {
+                (follower.sent_at, follower.retries) = (now, follower.retries + 1);
             }
         }
         assert!((15..30).contains(&now.since(Time(0)).as_secs()), "{now:?}");
         follower.acked = TAIL;
-        assert!(!follower.lags(TAIL), "it has everything");
+        assert!(!follower.is_lagging(TAIL), "it has everything");
     }
 
     #[test]
-    fn the_log_keeps_nothing_for_one_that_is_away_nor_without_bound() {
+    fn log_retention_is_limited() {
         let mut follower = follower();
         follower.acked = Position(7_000);
-        follower.tries = AWAY_TRIES;
-        assert_eq!(follower.needs(TAIL, ROOM), None);
+        follower.retries = UNREACHABLE_RETRIES;
+        assert_eq!(follower.retain_after(TAIL, NO_CUTOFF), None);
         follower.acked = Position(TAIL.0 - 1);
-        assert_eq!(follower.needs(TAIL, ROOM), Some(follower.acked), "the little that it lacks is kept");
-        follower.tries = 0;
-        assert_eq!(follower.needs(Position(follower.acked.0 + KEPT_ENTRIES_MAX + 1), ROOM), None);
+        assert_eq!(
+            follower.retain_after(TAIL, NO_CUTOFF),
+            Some(follower.acked),
+            "the little that it lacks is kept"
+        );
+        follower.retries = 0;
+        assert_eq!(
+            follower.retain_after(Position(follower.acked.0 + RETAINED_ENTRIES_MAX + 1), NO_CUTOFF),
+            None
+        );
     }
 
     #[test]
-    fn a_copy_of_a_busy_shard_is_not_given_up_for_what_is_written_meanwhile() {
+    fn snapshot_transfer_extends_retention() {
         let mut follower = follower();
-        follower.by_snapshot = true;
-        follower.transfer = Some(Transfer { base: Position(7), sent_bytes: 0, whole_bytes: 9 });
-        let tail = Position(10 * KEPT_ENTRIES_MAX);
-        let beyond = Beyond { behind: Position(tail.0 - 100), copied: Position(0) };
-        assert_eq!(follower.needs(tail, beyond), Some(Position(7)));
-        let short_of_room = Beyond { copied: Position(50), ..beyond };
-        assert_eq!(follower.needs(tail, short_of_room), Some(Position(50)));
+        follower.needs_snapshot = true;
+        follower.transfer = Some(SnapshotTransfer { base: Position(7), sent_bytes: 0, total_bytes: 9 });
+        let tail = Position(10 * RETAINED_ENTRIES_MAX);
+        let retention = RetentionCutoff { lagging: Position(tail.0 - 100), snapshot: Position(0) };
+        assert_eq!(follower.retain_after(tail, retention), Some(Position(7)));
+        let low_on_space = RetentionCutoff { snapshot: Position(50), ..retention };
+        assert_eq!(follower.retain_after(tail, low_on_space), Some(Position(50)));
     }
 }

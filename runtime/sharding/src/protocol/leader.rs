@@ -1,24 +1,24 @@
-//! The leader's side of the protocol: its events and its commands.
+//! The leader's side of the protocol: its events and commands.
 //!
-//! A [`LeaderCore`] runs on every node. A new leader needs no stored data: it decides from the applied
-//! control state, and from what nodes report again to each new leader.
+//! A [`LeaderCore`] runs on every node. A new leader needs no stored data. It works from the applied control
+//! state and from the reports that nodes resend to each new leader.
 
+mod backoff;
+mod cooldowns;
 mod core;
+mod failover;
 mod flaps;
-mod granting;
 mod leader_term;
+mod lease_grantor;
+mod move_counters;
 mod move_status;
 mod moves;
 mod nodes;
-mod one_move;
 mod outbox;
 mod preview;
-mod rests;
 mod rounds;
-mod setbacks;
-mod survey;
+mod running_move;
 mod takeovers;
-mod tally;
 
 use std::time::Duration;
 
@@ -28,167 +28,138 @@ use crate::plan::{Member, PlanSettings};
 
 use super::lease::LeaseBound;
 use super::messages::{FromLeader, ToLeader};
-use super::node::Changed;
+use super::node::ChangedShards;
 use super::timing::{Time, Timing};
 
+pub use self::backoff::StalledMove;
 pub use self::core::LeaderCore;
 pub use self::flaps::{FLAPS_MAX, FlapRule, may_be_quarantined};
-pub use self::move_status::{MoveStatus, MoveStep, MovesEnded};
+pub use self::move_counters::{MoveCounters, MoveOutcome};
+pub use self::move_status::{MoveStatus, MoveStep, MoveTotals};
 pub use self::preview::{
-    Levelling, NodeOutlook, Order, Ordered, PlanAsk, PlanId, PlanRefusal, PlannedMove, Preview,
-    SUPPOSED_NODES_MAX, Supposed,
+    AcceptedPlan, NodeForecast, PlanAssumption, PlanId, PlanPreview, PlanRejection, PlannedMove,
+    PreviewRequest, RebalanceOrder, RebalancingMode, SIMULATED_NODES_MAX,
 };
-pub use self::setbacks::MoveSetback;
-pub use self::tally::{End, Tally};
 
-/// Names a proposal or commit that the shell was asked to write.
+/// Identifies a control log write that the shell was asked to make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
+pub struct WriteId(pub u64);
 
-/// An event for the leader core. It runs on every node, and only listens where it does not lead.
+/// An event for the leader core. The core runs on every node, but is passive unless the node is the leader.
 #[derive(Clone, Debug)]
 pub enum LeaderEvent {
-    /// This node leads, and has applied an entry of its own term.
+    /// This node is the leader and has applied an entry from its own term.
     Elected {
-        /// The term.
         term: Term,
-        /// When the election was won, or later.
+        /// The time of the election win, or a later time.
         at: Time,
     },
-    /// This node no longer leads.
+    /// This node is no longer the leader.
     Deposed,
-    /// The members and their standing by the control state: `Live`, `Quarantined`, `Unfit`, `Draining` or
-    /// `Gone`. The core itself notices which of them do not answer.
+    /// The members and their status in the control state: `Live`, `Quarantined`, `Ineligible`, `Draining` or
+    /// `Lost`. The core detects unreachable members itself.
     Members(Vec<Member>),
     /// The weights of all shards.
     Weights(Vec<u32>),
-    /// What operators have set.
+    /// The settings that operators have configured.
     Settings(ClusterSettings),
-    /// How long leases may run, by the control state. Sent before `Elected`, with the value at that time.
+    /// The lease bound from the control state. It is sent before `Elected`, with the value at that time.
     Leases(LeaseBound),
-    /// A quorum of voters has acknowledged a heartbeat or append that this leader *sent* at that moment.
-    QuorumHeard {
-        /// When it was sent.
-        sent: Time,
-    },
-    /// A quorum of voters has heard no leader of an earlier term since that moment: see
+    /// A quorum of voters has acknowledged a heartbeat or append that this leader *sent* at `sent`.
+    QuorumAcked { sent: Time },
+    /// A quorum of voters has had no contact with a leader of an earlier term after `since`. See
     /// `protocol::earlier_leaders`.
-    OthersUnheard {
-        /// The moment.
-        since: Time,
-    },
-    /// The machine was paused, and its clock with it: heartbeats that seem recent may be old.
-    StoodStill,
-    /// A message has come.
+    EarlierLeadersLastContact { since: Time },
+    /// The machine and its clock were paused, so heartbeats that seem recent may be old.
+    MachinePaused,
+    /// A message has arrived.
     Message {
-        /// The node that the transport has authenticated.
+        /// The sender, as authenticated by the transport.
         from: NodeId,
-        /// The message.
         message: ToLeader,
     },
     /// The control state, which is passed as an argument, has changed.
     Applied {
         /// The shards that have changed.
-        changed: Changed,
+        changed: ChangedShards,
     },
-    /// The entry is applied here, or has failed for good.
-    Written {
-        /// The ticket of the command.
-        ticket: Ticket,
-    },
-    /// Time has passed; due every [`Timing::tick`].
+    /// The entry has been applied on this node, or has failed permanently.
+    Written { write_id: WriteId },
+    /// A clock tick, sent every [`Timing::tick`].
     Tick,
 }
 
-/// What the leader's shell is to do.
+/// A command for the leader's shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderCommand {
-    /// Write a proposal to the control log; report `Written`.
-    Propose {
-        /// Names the write.
-        ticket: Ticket,
-        /// What is proposed.
-        changes: Vec<Change>,
-    },
-    /// Write a commit to the control log; report `Written`.
+    /// Write a proposal to the control log, then report `Written`.
+    Propose { write_id: WriteId, changes: Vec<Change> },
+    /// Write a commit to the control log, then report `Written`.
     Commit {
-        /// Names the write.
-        ticket: Ticket,
-        /// The proposal.
+        write_id: WriteId,
+        /// The epoch of the proposal.
         epoch: Epoch,
-        /// The term in which this was decided; goes into the entry, which is void in any other.
+        /// The term of the decision. It is stored in the entry, which is void if written in any other term.
         term: Term,
-        /// The shards that are recovered.
+        /// The shards that have been recovered.
         shards: Vec<ShardId>,
     },
-    /// Write to the control log how long leases may run; report `Written`.
-    BoundLeases {
-        /// Names the write.
-        ticket: Ticket,
-        /// The term in which this was decided; goes into the entry, which is void in any other.
+    /// Write the lease bound to the control log, then report `Written`.
+    SetLeaseBound {
+        write_id: WriteId,
+        /// The term of the decision. It is stored in the entry, which is void if written in any other term.
         term: Term,
         /// The bound, in milliseconds.
         ms: u32,
     },
-    /// Write to the control log that a member is in quarantine; report `Written`.
+    /// Write a member's quarantine to the control log, then report `Written`.
     Quarantine {
-        /// Names the write.
-        ticket: Ticket,
-        /// Which.
+        write_id: WriteId,
         node: NodeId,
-        /// How many outages it has had.
+        /// The number of outages that the member has had.
         outages: u32,
-        /// The window in which they happened.
+        /// The window in which the outages happened.
         window: Duration,
     },
-    /// Send a message; one to this node itself is looped back.
-    Send {
-        /// The receiver.
-        to: NodeId,
-        /// The message.
-        message: FromLeader,
-    },
-    /// Something that an operator should know.
+    /// Send a message. A message to this node is looped back.
+    Send { to: NodeId, message: FromLeader },
+    /// Alert the operator.
     Alarm(Alarm),
 }
 
-/// Something that an operator should know.
+/// A condition that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Alarm {
-    /// These shards have too few live replicas for a quorum. Sent when the set changes; empty when it is
-    /// over.
-    Unavailable {
-        /// The shards.
-        shards: Vec<ShardId>,
-    },
+    /// These shards have too few live replicas for a quorum. Sent whenever the set changes. An empty set
+    /// clears the alarm.
+    Unavailable { shards: Vec<ShardId> },
 }
 
-/// What operators may set while the leader leads.
+/// The settings that operators can change while the leader is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterSettings {
-    /// How many replicas each shard is to have.
+    /// Desired number of replicas per shard.
     pub replicas: u8,
-    /// How many shards may be copied at once per node.
+    /// Maximum number of concurrent shard copies per node.
     pub moves_in_flight: usize,
-    /// How long an unreachable node stays a replica; none keeps the value that the node was started with.
+    /// How long an unreachable node keeps its replicas. `None` keeps the value that this node was started
+    /// with.
     pub replica_grace: Option<Duration>,
-    /// How far a node's load may be from its share before shards move, in percent of the share.
+    /// How far a node's load may deviate from its share before shards move, as a percentage of the share.
     pub threshold_percent: u32,
-    /// How long a shard that was moved for balance is not moved for balance again.
+    /// Minimum time between two rebalancing moves of the same shard.
     pub cool_down: Duration,
-    /// Whether the leader moves shards for balance by itself.
-    pub levelling: Levelling,
-    /// How many outages put a member into quarantine.
+    /// Whether the leader rebalances automatically.
+    pub rebalancing: RebalancingMode,
+    /// The number of outages that puts a member in quarantine.
     pub flaps: FlapRule,
 }
 
-/// What the leader is set to.
+/// The leader's configuration.
 #[derive(Clone, Debug)]
 pub struct LeaderSettings {
-    /// The spans of time.
     pub timing: Timing,
-    /// How the planner is set.
     pub plan: PlanSettings,
-    /// How many shards may be copied at once per node, so that moves do not slow down calls.
+    /// Maximum number of concurrent shard copies per node, so that moves do not slow down calls.
     pub moves_in_flight: usize,
 }

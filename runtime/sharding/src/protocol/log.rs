@@ -1,20 +1,18 @@
-//! What a replica knows about its shard log without the entries: which position has which stamp.
+//! An index of a shard log that maps positions to stamps, without storing the entries.
 //!
-//! Positions always count on, and stamps never fall along them. So the log is a base (the last entry that was
-//! truncated or replaced by a snapshot) and a few runs of equal stamps. This is enough to decide matches,
-//! cuts and the tail.
+//! Positions only increase, and stamps never decrease along the log. The index is therefore a base (the last
+//! entry that was truncated or replaced by a snapshot) followed by a few runs of equal stamps. That is enough
+//! to match entries, find conflicts and determine the tail.
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::ids::{Epoch, Position, Tail};
 
-/// Entries of one stamp in a row, from `first` up to the next run.
+/// Consecutive entries with the same stamp, from `first` up to the next run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Run {
-    /// The stamp of the entries.
+pub struct StampRun {
     pub stamp: Epoch,
-    /// Where the run begins.
     pub first: Position,
 }
 
@@ -23,31 +21,31 @@ pub struct Run {
 pub struct LogIndex {
     base: Tail,
     last: Position,
-    runs: SmallVec<[Run; 2]>,
+    runs: SmallVec<[StampRun; 2]>,
 }
 
 impl LogIndex {
-    /// A log without entries whose state already holds everything up to `base`.
+    /// Creates an empty log whose state already contains everything up to `base`.
     pub fn starting_after(base: Tail) -> LogIndex {
         LogIndex { base, last: base.position, runs: SmallVec::new() }
     }
 
-    /// The last entry that the log no longer holds because the state does.
+    /// Returns the last entry that was dropped from the log because the state contains it.
     pub fn base(&self) -> Tail {
         self.base
     }
 
-    /// The stamp and position of the last entry, which may be the base.
+    /// Returns the stamp and position of the last entry, which may be the base.
     pub fn tail(&self) -> Tail {
         Tail { stamp: self.runs.last().map_or(self.base.stamp, |run| run.stamp), position: self.last }
     }
 
-    /// The runs of equal stamps after the base, in order.
-    pub fn runs(&self) -> &[Run] {
+    /// Returns the runs of equal stamps after the base, in order.
+    pub fn runs(&self) -> &[StampRun] {
         &self.runs
     }
 
-    /// The stamp at a position; none where the log does not know it (before the base, or after the tail).
+    /// Returns the stamp at `position`, or `None` if that is before the base or after the tail.
     pub fn stamp(&self, position: Position) -> Option<Epoch> {
         if position == self.base.position {
             return Some(self.base.stamp);
@@ -58,29 +56,29 @@ impl LogIndex {
         self.runs.iter().rev().find(|run| run.first <= position).map(|run| run.stamp)
     }
 
-    /// The entry at a position as a tail; none where the log does not know it.
+    /// Returns the entry at `position` as a tail, or `None` if its stamp is unknown.
     pub fn tail_at(&self, position: Position) -> Option<Tail> {
         self.stamp(position).map(|stamp| Tail { stamp, position })
     }
 
-    /// Whether the log, or the state before it, contains this entry. Entries before the base are committed,
-    /// and so is every entry of a log that reaches back to them. They match by position alone only at the
-    /// base itself.
-    pub fn holds(&self, entry: Tail) -> bool {
+    /// Whether the log or its base contains `entry`. Entries before the base are committed, as are those of
+    /// any log that reaches back to them. Their stamps are unknown, though, so the base itself is the
+    /// earliest entry that can match.
+    pub fn contains(&self, entry: Tail) -> bool {
         self.stamp(entry.position) == Some(entry.stamp)
     }
 
-    /// Adds an entry at the end and says where it stands.
+    /// Appends an entry and returns its position.
     pub fn push(&mut self, stamp: Epoch) -> Position {
         self.last = self.last.next();
         if self.runs.last().is_none_or(|run| run.stamp != stamp) {
-            self.runs.push(Run { stamp, first: self.last });
+            self.runs.push(StampRun { stamp, first: self.last });
         }
         self.last
     }
 
-    /// Cuts everything after `position`, which must not be before the base.
-    pub fn cut(&mut self, position: Position) {
+    /// Removes all entries after `position`, which must not be before the base.
+    pub fn truncate_after(&mut self, position: Position) {
         debug_assert!(position >= self.base.position);
         if position >= self.last {
             return;
@@ -91,14 +89,14 @@ impl LogIndex {
         }
     }
 
-    /// Drops the entries up to and including `position`, which the state contains. Does nothing if the log
-    /// does not know that position.
+    /// Drops the entries up to and including `position`, which the state contains. Does nothing if `position`
+    /// is not in the log.
     pub fn truncate(&mut self, position: Position) {
         let Some(base) = self.tail_at(position) else { return };
         self.base = base;
         let first = position.next();
-        let kept = self.runs.iter().rposition(|run| run.first <= first).unwrap_or(0);
-        self.runs.drain(..kept);
+        let first_retained = self.runs.iter().rposition(|run| run.first <= first).unwrap_or(0);
+        self.runs.drain(..first_retained);
         if let Some(run) = self.runs.first_mut() {
             run.first = run.first.max(first);
         }
@@ -107,8 +105,8 @@ impl LogIndex {
         }
     }
 
-    /// The last entry that both logs hold, if their known parts meet. Entries that one log holds and the
-    /// other's state holds (they are before its base) are committed, and so equal.
+    /// Returns the last entry that both logs contain, if their known ranges overlap. Entries that are in one
+    /// log and before the other's base are committed, and therefore equal.
     pub fn last_common(&self, other: &LogIndex) -> Option<Tail> {
         let mut position = self.last.min(other.last);
         let floor = self.base.position.max(other.base.position);
@@ -117,8 +115,7 @@ impl LogIndex {
             if mine == theirs {
                 return Some(Tail { stamp: mine, position });
             }
-            // Within a run, positions cannot match if the later run has the higher stamp: continue before the
-            // later run.
+            // No position in the run with the higher stamp can match, so continue before that run.
             let later = if mine > theirs { self.run_start(position) } else { other.run_start(position) };
             if later <= floor {
                 return None;
@@ -151,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_are_found_by_position_and_nowhere_else() {
+    fn stamp_lookup_by_position() {
         let log = log(&[1, 1, 3]);
         assert_eq!(log.tail(), tail(3, 3));
         assert_eq!(log.stamp(Position(0)), Some(Epoch(0)));
@@ -160,16 +157,16 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_log_equals_one_that_was_never_longer() {
+    fn cut_log_equals_shorter_log() {
         for at in 0..6 {
             let mut cut = log(&[1, 1, 3, 3, 4]);
-            cut.cut(Position(at));
+            cut.truncate_after(Position(at));
             assert_eq!(cut, log(&[1, 1, 3, 3, 4][..(at as usize).min(5)]));
         }
     }
 
     #[test]
-    fn truncation_keeps_the_tail_and_the_stamps_that_are_left() {
+    fn truncation_keeps_tail_and_later_stamps() {
         for at in 0..=5 {
             let whole = log(&[1, 1, 3, 3, 4]);
             let mut short = whole.clone();
@@ -190,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_share_entries_up_to_the_first_difference() {
+    fn last_common_precedes_first_difference() {
         assert_eq!(log(&[1, 1, 3]).last_common(&log(&[1, 1, 1, 1])), Some(tail(1, 2)));
         assert_eq!(log(&[1, 2, 4]).last_common(&log(&[1, 3, 3])), Some(tail(1, 1)));
         assert_eq!(log(&[]).last_common(&log(&[1])), Some(tail(0, 0)));

@@ -1,19 +1,18 @@
-//! Everything that nodes say to each other about shards. Each message may be lost, doubled, late or out of
-//! order.
+//! All messages that nodes exchange about shards. Any message may be lost, duplicated, delayed or reordered.
 //!
-//! | message | from | to | answered by | sent again |
+//! | message | from | to | reply | resent |
 //! |---|---|---|---|---|
-//! | `Renew` | node | leader | `Grant`, `GrantFor` | each `renew_every`, with a new number |
-//! | `SealAck` | node | leader | `SealAnswer` | until answered by the leader of the day |
+//! | `Renew` | node | leader | `Grant`, `GrantWithLength` | every `renew_every`, with a new number |
+//! | `SealAck` | node | leader | `SealReply` | until the current leader replies |
 //! | `Recover` | leader | new owner | `Confirm` | until confirmed or replaced |
-//! | `Fetch` | new owner | source | `Fetched` | until the copy is whole |
+//! | `Fetch` | new owner | source | `Fetched` | until the copy is complete |
 //! | `Append` | owner | replica, learner | `Appended` | until acknowledged |
 //! | `Confirm` | new owner | leader | the commit in the control log | until committed or replaced |
-//! | `Trouble` | owner | leader | a new proposal | while it lasts |
-//! | `Leaving` | node | leader | moves | each `renew_every` |
-//! | `Space` | node | leader | moves | each `renew_every`, once the disk has been full |
-//! | `Learn` | leader | owner | `Learnt`, or `Learning` | until learnt or given up |
-//! | `Hold` | leader | owner | `Held` | no: a courtesy |
+//! | `CannotServe` | owner | leader | a new proposal | while the fault lasts |
+//! | `Leaving` | node | leader | moves | every `renew_every` |
+//! | `Space` | node | leader | moves | every `renew_every`, once the disk has been full |
+//! | `Learn` | leader | owner | `CaughtUp` or `CatchingUp` | until caught up or aborted |
+//! | `Hold` | leader | owner | `Held` | never (best effort) |
 
 use std::sync::Arc;
 
@@ -24,22 +23,23 @@ use crate::ids::{Boot, DiskId, Epoch, NodeId, Position, Replica, ShardId, Tail, 
 
 use super::log::LogIndex;
 
-/// The most shards that one message speaks of; a longer list is split.
+/// Maximum number of shards in one message. Longer lists are split.
 pub const MESSAGE_SHARDS_MAX: usize = 1024;
 
-/// The most entries that one append or fetch of one shard carries.
+/// Maximum number of entries in one append or fetch for one shard.
 pub const RANGE_ENTRIES_MAX: u64 = 256;
 
-/// What a shard log holds.
+/// The payload of a shard log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Body {
-    /// The first entry under an epoch: it fences what came before, and changes nothing.
+pub enum EntryBody {
+    /// The first entry of an epoch. It fences earlier epochs and does not change the state.
     Barrier,
     /// The writes of one call.
     Batch(#[serde(with = "batch_bytes")] Arc<[u8]>),
 }
 
-/// Writes a batch as bytes, not as a list of numbers: the same on the wire, and copied at once.
+/// Serializes a batch as bytes instead of a sequence of numbers. The wire format is the same, but the data is
+/// copied in one step.
 mod batch_bytes {
     use std::fmt;
     use std::sync::Arc;
@@ -47,14 +47,14 @@ mod batch_bytes {
     use serde::de::{Error, SeqAccess, Visitor};
     use serde::{Deserializer, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(batch: &Arc<[u8]>, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(batch)
+    pub(super) fn serialize<S: Serializer>(batch: &Arc<[u8]>, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(batch)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<[u8]>, D::Error> {
-        struct Batch;
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<[u8]>, D::Error> {
+        struct BatchVisitor;
 
-        impl<'de> Visitor<'de> for Batch {
+        impl<'de> Visitor<'de> for BatchVisitor {
             type Value = Arc<[u8]>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -74,25 +74,22 @@ mod batch_bytes {
             }
         }
 
-        from.deserialize_bytes(Batch)
+        deserializer.deserialize_bytes(BatchVisitor)
     }
 }
 
-/// One entry of a shard log; its position follows from where it stands.
+/// One entry of a shard log. Its position is implicit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry {
-    /// The epoch under which it was written.
+    /// The epoch in which the entry was written.
     pub stamp: Epoch,
-    /// What it says.
-    pub body: Body,
+    pub body: EntryBody,
 }
 
-/// A shard under an epoch.
+/// A shard in a specific epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardEpoch {
-    /// The shard.
     pub shard: ShardId,
-    /// The epoch that is meant.
     pub epoch: Epoch,
 }
 
@@ -105,179 +102,176 @@ pub enum PeerMessage {
     FromLeader(FromLeader),
     /// For the node core: entries from owners.
     Append(Vec<Append>),
-    /// For the node core: what became of appends.
+    /// For the node core: replies to appends.
     Appended {
-        /// The disk of the sender's logs.
+        /// The disk that holds the sender's logs.
         disk: DiskId,
-        /// The results.
-        answers: Vec<Appended>,
+        replies: Vec<Appended>,
     },
-    /// For the node core: new owners ask for logs.
+    /// For the node core: log requests from new owners.
     Fetch(Vec<Fetch>),
-    /// For the node core: parts of those logs.
+    /// For the node core: parts of the requested logs.
     Fetched(Vec<Fetched>),
 }
 
-/// What a node tells the leader.
+/// A message from a node to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToLeader {
-    /// Asks for the lease to be prolonged.
+    /// Requests a lease extension.
     Renew {
-        /// The boot of the sender.
+        /// The sender's boot.
         boot: Boot,
-        /// The disk of the sender's logs.
+        /// The disk that holds the sender's logs.
         disk: DiskId,
-        /// Counts the renewals of a boot.
+        /// Sequence number of the renewal within the boot.
         number: u64,
     },
-    /// Says what is sealed.
+    /// Reports the sender's seals.
     SealAck {
-        /// The boot of the sender.
+        /// The sender's boot.
         boot: Boot,
-        /// The disk of the sender's logs.
+        /// The disk that holds the sender's logs.
         disk: DiskId,
-        /// Names this message in the answer; counts up within a boot.
+        /// Sequence number within the boot, which the reply echoes.
         number: u64,
-        /// Every shard that any proposal up to this one changes is sealed, durably, at that proposal or
-        /// above.
+        /// Every shard changed by a proposal up to this one is durably sealed at that proposal's epoch or
+        /// later.
         through: Epoch,
-        /// The tails of the pending shards of which this disk is a replica in the committed map.
+        /// The tails of the pending shards for which the committed map lists this disk as a replica.
         tails: Vec<(ShardEpoch, Tail)>,
     },
-    /// Says that a write quorum of the new replicas holds the barrier.
+    /// Reports that a write quorum of the new replicas has the barrier.
     Confirm {
-        /// The boot of the sender, in which it sealed and recovered.
+        /// The sender's boot, in which it sealed and recovered the shards.
         boot: Boot,
         /// The recovered shards and their epochs.
         shards: Vec<ShardEpoch>,
     },
-    /// Names shards that cannot be served until the leader proposes again.
-    Trouble {
-        /// The boot of the sender.
+    /// Reports shards that cannot be served until the leader makes a new proposal.
+    CannotServe {
+        /// The sender's boot.
         boot: Boot,
-        /// Owned under this epoch, which another boot of the sender had begun: the same owner can have them
-        /// again.
+        /// Shards whose epoch was started by another boot of the sender. The sender can own them again.
         lost: Vec<ShardEpoch>,
-        /// Appends under this epoch have no quorum, or its log cannot be fetched: another owner should have
-        /// them.
+        /// Shards whose appends have no quorum in this epoch, or whose log cannot be fetched. Another node
+        /// should own them.
         stuck: Vec<ShardEpoch>,
     },
-    /// Says that the future owner of these shards, a write quorum of their future replicas, and all new
-    /// replicas are near the tail.
-    Learnt {
-        /// The shards and the committed epochs under which they learnt.
+    /// Reports that the future owner of these shards, a write quorum of their future replicas, and all new
+    /// replicas have nearly caught up.
+    CaughtUp {
+        /// The shards and the committed epochs in which they caught up.
         shards: Vec<ShardEpoch>,
     },
-    /// Asks for other owners for the sender's shards, because its process is about to end. It stays a
-    /// replica.
+    /// Requests new owners for the sender's shards, because the sender is shutting down. It keeps its
+    /// replicas.
     Leaving {
-        /// The boot that is about to end.
+        /// The boot that is shutting down.
         boot: Boot,
     },
-    /// Says that no call of these shards is under way, or that the wait for them is over.
+    /// Reports that these shards have no running calls, or that the wait for them has timed out.
     Held {
-        /// The shards and the committed epochs under which they are held.
+        /// The shards and the committed epochs in which they are held.
         shards: Vec<ShardEpoch>,
     },
-    /// Says whether the sender's disk has space. With a full disk it asks for other owners for its shards; it
-    /// stays a replica.
+    /// Reports whether the sender's disk is full. A full node requests new owners for its shards, but keeps
+    /// its replicas.
     Space {
-        /// The boot of the sender.
+        /// The sender's boot.
         boot: Boot,
-        /// The number of the renewal sent with it: the newest report counts.
+        /// The number of the accompanying renewal. The newest report wins.
         number: u64,
-        /// How much room there is.
-        space: Space,
+        space: DiskState,
     },
-    /// Reports the progress of these shards' learners that are not near the tail yet.
-    Learning {
-        /// The shards, the committed epochs under which they learn, and how far they are.
+    /// Reports the progress of learners that have not caught up yet.
+    CatchingUp {
+        /// The shards, their committed epochs, and their learners' progress.
         shards: Vec<(ShardEpoch, LearnProgress)>,
     },
 }
 
-/// Whether a node's disk has room for more.
+/// Whether a node's disk has free space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Space {
-    /// It has.
+pub enum DiskState {
     #[default]
-    Ample,
-    /// It has not: the node gets nothing new.
+    Available,
+    /// The node gets no new shards or replicas.
     Full,
 }
 
-/// How far the learners of one shard have come.
+/// The progress of one shard's learners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct LearnProgress {
-    /// Bytes of snapshots that the learners have taken in.
+    /// Snapshot bytes that the learners have received.
     pub sent_bytes: u64,
-    /// Bytes that these snapshots have in all, as far as it is known.
-    pub whole_bytes: u64,
-    /// The position up to which the slowest learner has the log; 0 while it has none.
+    /// Total size of those snapshots, as far as it is known.
+    pub total_bytes: u64,
+    /// The position that the slowest learner has reached, or 0 if it has no log yet.
     pub reached: Position,
-    /// Where the log ends.
+    /// The last position in the log.
     pub tail: Position,
 }
 
-/// What the leader tells a node.
+/// A message from the leader to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromLeader {
-    /// Prolongs the lease from the sending of that renewal, once the proposal is applied.
+    /// Extends the lease, measured from when the renewal was sent. Takes effect once `proposal` is applied.
     Grant {
-        /// The boot that renewed.
+        /// The boot that sent the renewal.
         boot: Boot,
-        /// The number of the renewal.
+        /// The renewal's sequence number.
         number: u64,
         /// The newest proposal in the control log.
         proposal: Epoch,
     },
-    /// Takes note of a seal acknowledgement.
-    SealAnswer {
-        /// The leader's term; a new leader wants to hear it again.
+    /// Acknowledges a seal report.
+    SealReply {
+        /// The leader's term. The report must be resent to a new leader.
         term: Term,
-        /// The boot that sent the acknowledgement.
+        /// The boot that sent the report.
         boot: Boot,
-        /// The number of the acknowledgement.
+        /// The report's sequence number.
         number: u64,
-        /// The newest proposal, where the acknowledgement is behind it.
+        /// Whether the report is up to date, and otherwise the newest proposal.
         verdict: SealVerdict,
     },
-    /// Names the log from which each shard is to be recovered.
+    /// Identifies the log from which to recover each shard.
     Recover {
-        /// The shards, their pending epochs, and the replica whose log wins; none where there is no log yet.
+        /// The shards, their pending epochs, and the replica with the winning log (`None` if there is no log
+        /// yet).
         shards: Vec<(ShardEpoch, Option<Replica>)>,
     },
-    /// Asks an owner to bring future replicas near the tail.
+    /// Asks an owner to catch up the future replicas.
     Learn {
-        /// The shards, their committed epochs, and who is to learn.
+        /// The shards, their committed epochs, and their learners.
         shards: Vec<(ShardEpoch, Learners)>,
     },
-    /// Asks an owner to start no new call of these shards, and to say when those under way are done.
+    /// Asks an owner to stop starting calls on these shards, and to report when the running calls have
+    /// finished.
     Hold {
         /// The shards and their committed epochs.
         shards: Vec<ShardEpoch>,
     },
-    /// As `Grant`, and says how long the lease is; from format level 4 on.
-    GrantFor {
-        /// The boot that renewed.
+    /// Like `Grant`, but also states the length of the lease. Used from format level 4.
+    GrantWithLength {
+        /// The boot that sent the renewal.
         boot: Boot,
-        /// The number of the renewal.
+        /// The renewal's sequence number.
         number: u64,
         /// The newest proposal in the control log.
         proposal: Epoch,
-        /// The lease, in milliseconds.
         lease_ms: u32,
     },
 }
 
-/// The leader's answer to a seal acknowledgement.
+/// The leader's verdict on a seal report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SealVerdict {
-    /// The acknowledgement is about the newest proposal.
+    /// The report covers the newest proposal.
     Ok,
     /// There is a newer proposal, which the node has yet to apply and seal.
     Behind {
-        /// That proposal.
+        /// The newest proposal.
         current: Epoch,
     },
 }
@@ -291,58 +285,57 @@ pub struct Learners {
     pub replicas: Replicas,
 }
 
-/// Entries of one shard from its owner.
+/// Entries of one shard, sent by its owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Append {
-    /// The shard, and the epoch under which its owner sends.
+    /// The shard and the owner's epoch.
     pub shard: ShardEpoch,
-    /// The entry before the first of `entries`.
+    /// The entry that precedes `entries`.
     pub previous: Tail,
-    /// The entries; none to probe, or to pass on the commit alone.
+    /// Empty for a probe, or to propagate only the commit position.
     pub entries: Vec<Entry>,
-    /// Up to where a write quorum of the epoch's replicas holds the log; 0 before the owner serves.
+    /// The position up to which a write quorum of the epoch's replicas has the log. 0 until the owner is
+    /// serving.
     pub commit: Position,
 }
 
-/// What became of an append, a probe or a snapshot.
+/// The reply to an append, a probe or a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Appended {
-    /// The shard, and the epoch of the append.
+    /// The shard and the epoch of the append.
     pub shard: ShardEpoch,
-    /// The result.
-    pub outcome: Outcome,
+    pub outcome: AppendResult,
 }
 
 /// The result of an append.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Everything up to here equals the owner's log and is durable.
+pub enum AppendResult {
+    /// The log matches the owner's and is durable up to this position.
     Matched(Position),
-    /// The entry before the append is missing or another, or the append came before the seal; this is the
-    /// replica's log.
+    /// The preceding entry is missing or different, or the append arrived before the seal. Contains the
+    /// replica's log index.
     Mismatch(LogIndex),
 }
 
-/// A new owner asks for a log.
+/// A new owner's request for a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetch {
-    /// The shard, and the epoch under which the owner recovers.
+    /// The shard and the epoch in which the owner is recovering.
     pub shard: ShardEpoch,
-    /// The disk whose log won: the same node with another disk has nothing to give.
+    /// The disk with the winning log. The same node on another disk cannot serve the request.
     pub disk: DiskId,
-    /// What the owner already has.
+    /// The log that the owner already has.
     pub log: LogIndex,
 }
 
 /// A part of the source's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetched {
-    /// The shard, and the epoch of the request.
+    /// The shard and the epoch of the request.
     pub shard: ShardEpoch,
-    /// The entry before the first of `entries`.
+    /// The entry that precedes `entries`.
     pub previous: Tail,
-    /// The entries.
     pub entries: Vec<Entry>,
-    /// Where the source's log ends.
+    /// The tail of the source's log.
     pub tail: Tail,
 }

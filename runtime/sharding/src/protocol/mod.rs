@@ -1,15 +1,15 @@
-//! The hand-over and replication protocol of shards, as step functions.
+//! The shard handover and replication protocol, as step functions.
 //!
 //! In reading order:
-//! - [`messages`], [`record`], [`ranges`], [`timing`]: what is said, what is written, what is read, and the
-//!   spans of time.
-//! - [`rules`]: what can be broken on purpose, in tests.
-//! - [`control`]: what the control log has decided.
-//! - [`log`], [`quorum`]: what a log is, how many are enough, which one wins.
+//! - [`messages`], [`record`], [`ranges`], [`timing`]: network messages, log records, log ranges and
+//!   timeouts.
+//! - [`rules`]: safeguards that tests can disable.
+//! - [`control`]: the shard assignments that result from the control log.
+//! - [`log`], [`quorum`]: the shard log index, quorum sizes, and the choice of the log to recover from.
 //! - [`replica`], `follower`, [`owner`], [`shard`], [`effect`]: one shard on one node.
-//! - [`voters`], [`earlier_leaders`], [`lease`]: whether a quorum hears the leader, when one last heard
-//!   another, and how long a node may serve, on its own side and on the leader's.
-//! - [`node`]: one node's side, over all its shards.
+//! - [`voters`], [`earlier_leaders`], [`lease`]: whether a quorum acknowledges the leader, when a quorum last
+//!   acknowledged an earlier leader, and leases as tracked by the node and by the leader.
+//! - [`node`]: one node's side of the protocol, across all its shards.
 //! - [`leader`]: the leader's side.
 
 pub mod control;

@@ -1,7 +1,7 @@
-//! The owner of one shard under one epoch: recovers the log, brings the replicas up to it, and commits.
+//! The owner of one shard in one epoch. It recovers the log, replicates it and commits entries.
 //!
-//! Its own disk is one replica among the others, under the same rules. That replica is next to this core, in
-//! [`super::shard`].
+//! The owner's own disk is a replica like any other and follows the same rules. That replica lives next to
+//! this core, in [`super::shard`].
 
 use std::time::Duration;
 
@@ -9,77 +9,77 @@ use smallvec::SmallVec;
 
 use crate::ids::{Epoch, NodeId, Position, Replica, ShardId};
 
-use super::effect::{Context, ShardEffect};
+use super::effect::{ShardEffect, StepContext};
 use super::follower::Follower;
 use super::log::LogIndex;
-use super::messages::{LearnProgress, Learners, Outcome, ShardEpoch};
+use super::messages::{AppendResult, LearnProgress, Learners, ShardEpoch};
 use super::quorum::write_quorum;
-use super::ranges::{Beyond, Transfer};
+use super::ranges::{RetentionCutoff, SnapshotTransfer};
 use super::rules::{Rule, Rules};
 use super::timing::Time;
 
-/// A log that lacks at most this many entries is near the tail: they are copied within one round.
-pub const NEAR_ENTRIES_MAX: u64 = 64;
+/// A log that lacks at most this many entries counts as caught up, because they can be copied in one round.
+pub const CAUGHT_UP_LAG_MAX: u64 = 64;
 
-/// Learners are dropped if the leader has not asked for them for this long, because it has given them up or
-/// planned something else.
-const LEARN_FORGOTTEN: Duration = Duration::from_secs(10);
+/// Learners are dropped if the leader has not requested them for this long, because it has aborted the move
+/// or planned another one.
+const LEARNER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How far an owner has come.
+/// An owner's progress from recovery to serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Stage {
+pub enum OwnerStage {
     /// The source's log is being copied.
     Copying {
-        /// The replica whose log won.
+        /// The replica with the winning log.
         source: Replica,
-        /// When it was last asked.
-        asked: Time,
+        /// Time of the last fetch request.
+        requested_at: Time,
     },
     /// The barrier has been sent, but a write quorum does not have it yet.
     Recovered,
-    /// A write quorum holds the barrier; the commit is not applied yet.
+    /// A write quorum has the barrier, but the commit has not been applied yet.
     Confirmed,
-    /// The commit is applied.
+    /// The commit has been applied.
     Serving,
 }
 
-/// The owner of one shard under one epoch.
+/// The owner of one shard in one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OwnerCore {
     shard: ShardEpoch,
-    stage: Stage,
+    stage: OwnerStage,
     barrier: Position,
     commit: Position,
-    /// Whether this node's own disk is a replica of the epoch.
-    own_counts: bool,
+    /// Whether this node's own disk is a replica in this epoch.
+    is_replica: bool,
     followers: SmallVec<[Follower; 2]>,
     learning: Option<Learners>,
-    /// When the leader last asked for learners.
-    taught: Time,
-    /// Since when there has been no expected progress.
-    waiting: Option<Time>,
+    /// Time of the leader's last `Learn` request.
+    learn_requested_at: Time,
+    /// The time since which expected progress has not happened.
+    waiting_since: Option<Time>,
 }
 
 impl OwnerCore {
-    /// Begins to copy the log of `source`.
+    /// Creates an owner that starts by copying the log of `source`.
     pub fn copying(shard: ShardId, epoch: Epoch, source: Replica, now: Time) -> OwnerCore {
         OwnerCore {
             shard: ShardEpoch { shard, epoch },
-            stage: Stage::Copying { source, asked: now },
+            stage: OwnerStage::Copying { source, requested_at: now },
             barrier: Position(0),
             commit: Position(0),
-            own_counts: false,
+            is_replica: false,
             followers: SmallVec::new(),
             learning: None,
-            taught: now,
-            waiting: Some(now),
+            learn_requested_at: now,
+            waiting_since: Some(now),
         }
     }
 
-    /// Takes the log of this node as recovered, with the barrier at `barrier`, and sends it to the other
-    /// replicas.
+    /// Creates an owner whose log is recovered and has its barrier at `barrier`, and starts sending the log
+    /// to the other replicas.
     pub fn recovered<R: Rules>(
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         shard: ShardEpoch,
         barrier: Position,
         replicas: &[Replica],
@@ -89,213 +89,214 @@ impl OwnerCore {
         let follower = |replica: &Replica| Follower::new(*replica, true, barrier.max(Position(1)), cx.now);
         let mut owner = OwnerCore {
             shard,
-            stage: Stage::Recovered,
+            stage: OwnerStage::Recovered,
             barrier,
             commit: Position(0),
-            own_counts: replicas.contains(&cx.me),
+            is_replica: replicas.contains(&cx.me),
             followers: replicas.iter().filter(|replica| replica.node != cx.me.node).map(follower).collect(),
             learning: None,
-            taught: cx.now,
-            waiting: Some(cx.now),
+            learn_requested_at: cx.now,
+            waiting_since: Some(cx.now),
         };
-        owner.pump(cx, log, out);
+        owner.replicate(cx, log, out);
         owner
     }
 
-    /// The epoch of the ownership.
     pub fn epoch(&self) -> Epoch {
         self.shard.epoch
     }
 
-    /// How far it has come.
-    pub fn stage(&self) -> Stage {
+    pub fn stage(&self) -> OwnerStage {
         self.stage
     }
 
-    /// Up to where a write quorum is known to hold the log; 0 before the shard is served.
+    /// Returns the position up to which a write quorum is known to have the log, or 0 until the shard is
+    /// served.
     pub fn commit(&self) -> Position {
         self.commit
     }
 
-    /// Uses another source, or asks the same one again.
+    /// Switches to another source, or records a new request to the same one.
     pub fn copy_from(&mut self, source: Replica, now: Time) {
-        self.stage = Stage::Copying { source, asked: now };
+        self.stage = OwnerStage::Copying { source, requested_at: now };
     }
 
-    /// Notes that a part of the source's log has arrived.
-    pub fn copied(&mut self, now: Time) {
-        self.waiting = Some(now);
+    /// Records that a part of the source's log has arrived.
+    pub fn record_copy_progress(&mut self, now: Time) {
+        self.waiting_since = Some(now);
     }
 
-    /// Starts to serve. Returns whether it did not serve before.
+    /// Starts serving. Returns true if the owner was not serving before.
     pub fn serve(&mut self) -> bool {
-        let starts = self.stage != Stage::Serving;
-        self.stage = Stage::Serving;
+        let starts = self.stage != OwnerStage::Serving;
+        self.stage = OwnerStage::Serving;
         starts
     }
 
-    /// Up to where a write quorum of the epoch's replicas holds the log.
-    fn quorum(&self, own: Position) -> Position {
+    /// Returns the position up to which a write quorum of the epoch's replicas has the log.
+    fn quorum_position(&self, local_durable: Position) -> Position {
         let counting =
-            self.followers.iter().filter(|follower| follower.counts).map(|follower| follower.acked);
-        let mut reached: SmallVec<[Position; 5]> = counting.chain(self.own_counts.then_some(own)).collect();
+            self.followers.iter().filter(|follower| follower.in_quorum).map(|follower| follower.acked);
+        let mut reached: SmallVec<[Position; 5]> =
+            counting.chain(self.is_replica.then_some(local_durable)).collect();
         reached.sort_unstable();
         let needed = write_quorum(reached.len());
-        reached.len().checked_sub(needed).map_or(Position(0), |place| reached[place])
+        reached.len().checked_sub(needed).map_or(Position(0), |index| reached[index])
     }
 
-    /// Checks what the replicas have by now; `own` is the position up to which the node's own disk has the
-    /// log.
+    /// Advances the stage and the commit position according to the replicas' progress. `local_durable` is the
+    /// position up to which this node's disk has the log.
     pub fn advance<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         log: &LogIndex,
-        own: Position,
+        local_durable: Position,
         out: &mut Vec<ShardEffect>,
     ) {
-        let reached = self.quorum(own);
+        let reached = self.quorum_position(local_durable);
         match self.stage {
-            Stage::Recovered if reached >= self.barrier => {
-                self.stage = Stage::Confirmed;
-                self.waiting = None;
+            OwnerStage::Recovered if reached >= self.barrier => {
+                self.stage = OwnerStage::Confirmed;
+                self.waiting_since = None;
                 out.push(ShardEffect::Confirm(self.shard.epoch));
                 if !cx.rules.holds(Rule::ServeAfterCommit) {
-                    self.stage = Stage::Serving;
+                    self.stage = OwnerStage::Serving;
                     out.push(ShardEffect::Serving(self.shard.epoch));
                 }
             }
-            Stage::Serving => {
+            OwnerStage::Serving => {
                 if reached > self.commit {
                     self.commit = reached;
-                    self.waiting = Some(cx.now);
+                    self.waiting_since = Some(cx.now);
                     out.push(ShardEffect::Committed(self.shard.epoch, reached));
                 }
                 if self.commit >= log.tail().position {
-                    self.waiting = None;
-                } else if self.waiting.is_none() {
-                    self.waiting = Some(cx.now);
+                    self.waiting_since = None;
+                } else if self.waiting_since.is_none() {
+                    self.waiting_since = Some(cx.now);
                 }
-                self.look_at_learners(cx, log, own, out);
+                self.check_learners(cx, log, local_durable, out);
             }
-            Stage::Copying { .. } | Stage::Recovered | Stage::Confirmed => {}
+            OwnerStage::Copying { .. } | OwnerStage::Recovered | OwnerStage::Confirmed => {}
         }
     }
 
-    /// Since when there has been no write quorum, or no answer from the source.
+    /// Returns the time since which the owner has had no write quorum, or no reply from the source.
     pub fn waiting_since(&self) -> Option<Time> {
-        self.waiting
+        self.waiting_since
     }
 
-    /// Whether those for whom it waits answer at all, by who has answered this node anything lately.
-    pub fn hears(&self, has_answered: impl Fn(NodeId) -> bool) -> bool {
-        if let Stage::Copying { source, .. } = self.stage {
-            return has_answered(source.node);
+    /// Whether the source, or else a write quorum, is responsive. `has_replied` tells whether a node has
+    /// recently sent this node any reply.
+    pub fn has_responsive_peers(&self, has_replied: impl Fn(NodeId) -> bool) -> bool {
+        if let OwnerStage::Copying { source, .. } = self.stage {
+            return has_replied(source.node);
         }
-        let counting = || self.followers.iter().filter(|follower| follower.counts);
-        let heard = counting().filter(|follower| has_answered(follower.replica.node)).count();
-        let own = usize::from(self.own_counts);
-        heard + own >= write_quorum(counting().count() + own)
+        let counting = || self.followers.iter().filter(|follower| follower.in_quorum);
+        let responsive = counting().filter(|follower| has_replied(follower.replica.node)).count();
+        let local = usize::from(self.is_replica);
+        responsive + local >= write_quorum(counting().count() + local)
     }
 
-    /// Whether ticks have work here.
+    /// Whether `tick` has work to do.
     pub fn is_busy(&self, log: &LogIndex) -> bool {
         let behind =
-            |follower: &Follower| follower.acked < log.tail().position || follower.told < self.commit;
-        let learns = |follower: &Follower| !follower.counts;
-        self.stage != Stage::Serving
+            |follower: &Follower| follower.acked < log.tail().position || follower.sent_commit < self.commit;
+        let is_learner = |follower: &Follower| !follower.in_quorum;
+        self.stage != OwnerStage::Serving
             || self.learning.is_some()
-            || self.followers.iter().any(|follower| behind(follower) || learns(follower))
+            || self.followers.iter().any(|follower| behind(follower) || is_learner(follower))
     }
 
-    /// Sends each replica what it lacks, within the limit of unacknowledged entries.
-    pub fn pump<R: Rules>(&mut self, cx: &Context<R>, log: &LogIndex, out: &mut Vec<ShardEffect>) {
-        if matches!(self.stage, Stage::Copying { .. }) {
+    /// Sends each replica the entries that it lacks, within the limit on unacknowledged entries.
+    pub fn replicate<R: Rules>(&mut self, cx: &StepContext<R>, log: &LogIndex, out: &mut Vec<ShardEffect>) {
+        if matches!(self.stage, OwnerStage::Copying { .. }) {
             return;
         }
         let (shard, commit) = (self.shard, self.commit);
         for follower in &mut self.followers {
-            follower.pump(cx.now, shard, commit, log, out);
+            follower.replicate(cx.now, shard, commit, log, out);
         }
     }
 
-    /// Takes a replica's answer.
-    pub fn answered<R: Rules>(
+    /// Handles a replica's reply to an append.
+    pub fn handle_append_reply<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         from: Replica,
-        outcome: Outcome,
+        outcome: AppendResult,
         log: &LogIndex,
         out: &mut Vec<ShardEffect>,
     ) {
         let (shard, commit) = (self.shard, self.commit);
-        let same = |follower: &&mut Follower| follower.replica == from;
-        let Some(follower) = self.followers.iter_mut().find(same) else { return };
-        follower.tries = 0;
+        let is_sender = |follower: &&mut Follower| follower.replica == from;
+        let Some(follower) = self.followers.iter_mut().find(is_sender) else { return };
+        follower.retries = 0;
         match outcome {
-            Outcome::Matched(position) => {
+            AppendResult::Matched(position) => {
                 follower.acked = follower.acked.max(position.min(log.tail().position));
                 follower.next = follower.next.max(follower.acked.next());
-                follower.by_snapshot &= follower.acked < log.base().position;
+                follower.needs_snapshot &= follower.acked < log.base().position;
             }
-            Outcome::Mismatch(theirs) => match log.last_common(&theirs) {
+            AppendResult::Mismatch(theirs) => match log.last_common(&theirs) {
                 Some(common) => {
                     follower.next = common.position.max(follower.acked).next();
-                    follower.by_snapshot = false;
+                    follower.needs_snapshot = false;
                     follower.probe(cx.now, shard, commit, log, out);
                 }
                 None => follower.send_snapshot(cx.now, shard, out),
             },
         }
-        follower.pump(cx.now, shard, commit, log, out);
+        follower.replicate(cx.now, shard, commit, log, out);
     }
 
-    /// Sends again what has not been answered for long, and passes on the commit.
-    pub fn tick<R: Rules>(&mut self, cx: &Context<R>, log: &LogIndex, out: &mut Vec<ShardEffect>) {
+    /// Retries replicas that have not replied in time, and propagates the commit position.
+    pub fn tick<R: Rules>(&mut self, cx: &StepContext<R>, log: &LogIndex, out: &mut Vec<ShardEffect>) {
         let (shard, commit) = (self.shard, self.commit);
-        if let Stage::Copying { .. } = self.stage {
+        if let OwnerStage::Copying { .. } = self.stage {
             return;
         }
-        if cx.now.since(self.taught) >= LEARN_FORGOTTEN {
+        if cx.now.since(self.learn_requested_at) >= LEARNER_TIMEOUT {
             self.learning = None;
-            self.followers.retain(|follower| follower.counts);
+            self.followers.retain(|follower| follower.in_quorum);
         }
         for follower in &mut self.followers {
-            let due = follower.is_due(cx.now, &cx.timing);
+            let due = follower.is_resend_due(cx.now, &cx.timing);
             if follower.acked < log.tail().position && due {
-                follower.tries = follower.tries.saturating_add(1);
-                if follower.by_snapshot {
+                follower.retries = follower.retries.saturating_add(1);
+                if follower.needs_snapshot {
                     follower.send_snapshot(cx.now, shard, out);
                     continue;
                 }
-                follower.ask(cx.now, shard, commit, log, out);
-            } else if follower.told < commit && follower.acked == log.tail().position {
+                follower.send_empty_append(cx.now, shard, commit, log, out);
+            } else if follower.sent_commit < commit && follower.acked == log.tail().position {
                 follower.probe(cx.now, shard, commit, log, out);
             }
         }
     }
 
-    /// Notes the progress of a snapshot that is being sent.
-    pub fn snapshot_sent(&mut self, now: Time, to: NodeId, transfer: Transfer) {
+    /// Records the progress of an outgoing snapshot.
+    pub fn snapshot_sent(&mut self, now: Time, to: NodeId, transfer: SnapshotTransfer) {
         let to =
-            self.followers.iter_mut().find(|follower| follower.replica.node == to && follower.by_snapshot);
+            self.followers.iter_mut().find(|follower| follower.replica.node == to && follower.needs_snapshot);
         if let Some(follower) = to {
             follower.transfer = Some(transfer);
-            follower.sent = now;
-            follower.tries = 0;
+            follower.sent_at = now;
+            follower.retries = 0;
         }
     }
 
-    /// Brings future replicas near the tail (rule 21), or reports their progress.
+    /// Catches up the future replicas (rule 21), or reports their progress.
     pub fn learn<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         learners: Learners,
         log: &LogIndex,
-        own: Position,
+        local_durable: Position,
         out: &mut Vec<ShardEffect>,
     ) {
-        self.taught = cx.now;
-        self.followers.retain(|follower| follower.counts || learners.replicas.contains(&follower.replica));
+        self.learn_requested_at = cx.now;
+        self.followers.retain(|follower| follower.in_quorum || learners.replicas.contains(&follower.replica));
         for replica in learners.replicas.iter().filter(|replica| replica.node != cx.me.node) {
             if self.followers.iter().any(|follower| follower.replica == *replica) {
                 continue;
@@ -305,76 +306,81 @@ impl OwnerCore {
             self.followers.push(follower);
         }
         self.learning = Some(learners);
-        self.look_at_learners(cx, log, own, out);
+        self.check_learners(cx, log, local_durable, out);
         if self.learning.is_some() {
-            out.push(ShardEffect::Learning(self.shard.epoch, self.progress(log)));
+            out.push(ShardEffect::CatchingUp(self.shard.epoch, self.progress(log)));
         }
     }
 
-    /// How far the learners are.
     fn progress(&self, log: &LogIndex) -> LearnProgress {
-        let learners = || self.followers.iter().filter(|follower| !follower.counts);
+        let learners = || self.followers.iter().filter(|follower| !follower.in_quorum);
         let transfers = || learners().filter_map(|follower| follower.transfer);
         LearnProgress {
             sent_bytes: transfers().map(|transfer| transfer.sent_bytes).sum(),
-            whole_bytes: transfers().map(|transfer| transfer.whole_bytes).sum(),
+            total_bytes: transfers().map(|transfer| transfer.total_bytes).sum(),
             reached: learners().map(|follower| follower.acked).min().unwrap_or_default(),
             tail: log.tail().position,
         }
     }
 
-    fn look_at_learners<R: Rules>(
+    fn check_learners<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         log: &LogIndex,
-        own: Position,
+        local_durable: Position,
         out: &mut Vec<ShardEffect>,
     ) {
         let Some(learners) = &self.learning else { return };
-        let near = |replica: &&Replica| {
-            let held = match replica.node == cx.me.node {
-                true => own,
+        let is_caught_up = |replica: &&Replica| {
+            let position = match replica.node == cx.me.node {
+                true => local_durable,
                 false => self
                     .followers
                     .iter()
                     .find(|follower| follower.replica == **replica)
                     .map_or(Position(0), |follower| follower.acked),
             };
-            held > Position(0) && held.0 + NEAR_ENTRIES_MAX >= log.tail().position.0
+            position > Position(0) && position.0 + CAUGHT_UP_LAG_MAX >= log.tail().position.0
         };
         let owner = learners
             .replicas
             .iter()
             .filter(|replica| replica.node == learners.owner)
-            .any(|owner| near(&owner));
-        let enough = learners.replicas.iter().filter(near).count() >= write_quorum(learners.replicas.len());
-        // All new replicas as well, because the old ones delete their data when the change is committed.
-        let new = self.followers.iter().filter(|follower| !follower.counts);
+            .any(|owner| is_caught_up(&owner));
+        let enough =
+            learners.replicas.iter().filter(is_caught_up).count() >= write_quorum(learners.replicas.len());
+        // All new replicas must have caught up too, because the old ones delete their data when the change is
+        // committed.
+        let new = self.followers.iter().filter(|follower| !follower.in_quorum);
         let new = new.filter(|follower| learners.replicas.contains(&follower.replica));
-        if owner && enough && new.map(|follower| &follower.replica).all(|replica| near(&replica)) {
+        if owner && enough && new.map(|follower| &follower.replica).all(|replica| is_caught_up(&replica)) {
             self.learning = None;
-            out.push(ShardEffect::Learnt(self.shard.epoch));
+            out.push(ShardEffect::CaughtUp(self.shard.epoch));
         }
     }
 
-    /// The log must keep everything after this entry: it is being sent to a replica, which would otherwise
-    /// need the whole state. None if there is no such replica.
-    pub fn needed(&self, log: &LogIndex, beyond: Beyond) -> Option<Position> {
+    /// Returns the position after which the log must retain all entries, because a replica is receiving them
+    /// and would otherwise need a snapshot. Returns `None` if there is no such replica.
+    pub fn retain_after(&self, log: &LogIndex, retention: RetentionCutoff) -> Option<Position> {
         let tail = log.tail().position;
-        self.followers.iter().filter_map(|follower| follower.needs(tail, beyond)).min()
+        self.followers.iter().filter_map(|follower| follower.retain_after(tail, retention)).min()
     }
 
-    /// Nodes whose replicas lack entries and have not answered for long, and how many entries they lack.
+    /// Returns the nodes whose replicas lack entries and have not replied for a long time, with the number of
+    /// missing entries.
     pub fn lagging(&self, log: &LogIndex) -> impl Iterator<Item = (NodeId, u64)> {
         let tail = log.tail().position;
-        let lags = move |follower: &&Follower| follower.counts && follower.lags(tail);
+        let is_lagging = move |follower: &&Follower| follower.in_quorum && follower.is_lagging(tail);
         let lacking = move |follower: &Follower| tail.0.saturating_sub(follower.acked.0);
-        self.followers.iter().filter(lags).map(move |follower| (follower.replica.node, lacking(follower)))
+        self.followers
+            .iter()
+            .filter(is_lagging)
+            .map(move |follower| (follower.replica.node, lacking(follower)))
     }
 
-    /// Whether calls may run under this epoch as far as the owner knows; the caller must check the lease.
+    /// Whether calls may run in this epoch, as far as the owner knows. The caller must check the lease.
     pub fn is_serving(&self) -> bool {
-        self.stage == Stage::Serving
+        self.stage == OwnerStage::Serving
     }
 }
 
@@ -392,11 +398,11 @@ mod tests {
         Replica { node: NodeId(node), disk: DiskId(node) }
     }
 
-    fn context(now: Time) -> Context<AllRules> {
-        Context { me: replica(1), rules: AllRules, now, seq: WriteSeq(1), timing: Timing::DEFAULT }
+    fn context(now: Time) -> StepContext<AllRules> {
+        StepContext { me: replica(1), rules: AllRules, now, seq: WriteSeq(1), timing: Timing::DEFAULT }
     }
 
-    /// The first and the last entry of the only message that is sent.
+    /// Returns the first and last position in the only message that was sent.
     fn sent(out: &[ShardEffect]) -> (u64, u64) {
         match out {
             [ShardEffect::Append(_, range)] => (range.previous.position.0 + 1, range.last.0),
@@ -405,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_does_not_answer_is_asked_what_it_has_and_sent_only_what_it_lacks() {
+    fn unresponsive_replica_is_probed_before_resend() {
         let mut log = LogIndex::default();
         for _ in 0..3 {
             log.push(SHARD.epoch);
@@ -419,7 +425,13 @@ mod tests {
         owner.tick(&late, &log, &mut out);
         assert_eq!(sent(&out), (4, 3), "no entry: they may only be late");
         out.clear();
-        owner.answered(&late, replica(2), Outcome::Mismatch(LogIndex::default()), &log, &mut out);
+        owner.handle_append_reply(
+            &late,
+            replica(2),
+            AppendResult::Mismatch(LogIndex::default()),
+            &log,
+            &mut out,
+        );
         assert_eq!(sent(&out), (1, 3), "they were lost");
     }
 }

@@ -6,91 +6,80 @@ use crate::ids::{Epoch, Position, ShardId, Tail};
 
 use super::messages::Entry;
 
-/// Counts the writes of one boot into the write-ahead log, from 1.
+/// The sequence number of a write to the write-ahead log. It starts at 1 in each boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WriteSeq(pub u64);
 
-/// Names a complete snapshot that the shell has received into a side tree.
+/// Identifies a complete snapshot that the shell has received into a side tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SnapshotId(pub u64);
 
-/// One durable change. After a crash a prefix of all records is on the disk, at least up to the last that was
-/// reported durable. For each shard, a record is there completely or not at all.
+/// One durable change. After a crash, the disk holds a prefix of all records that includes at least the last
+/// one reported durable. For each shard, a record is either complete or absent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
-    /// These shards accept nothing below the epoch from here on.
+    /// From now on, these shards accept nothing from earlier epochs.
     Seal {
-        /// The epoch.
         epoch: Epoch,
         /// The shards, in order.
         shards: Vec<ShardId>,
     },
-    /// The shard's log is cut after `previous`, then these entries follow.
+    /// Removes the log's entries after `previous`, then appends `entries`.
     Append {
-        /// The shard.
         shard: ShardId,
-        /// The entry before the first of `entries`.
+        /// The entry that precedes `entries`.
         previous: Tail,
-        /// The entries; none to cut only.
+        /// May be empty, to only remove entries.
         entries: Vec<Entry>,
     },
-    /// The snapshot replaces the whole state of the shard, and its log is empty from `base` on: in one atomic
-    /// step.
+    /// Atomically replaces the shard's whole state with the snapshot, and resets its log to start after
+    /// `base`.
     Snapshot {
-        /// The shard.
         shard: ShardId,
-        /// The last entry that the snapshot holds.
+        /// The last entry that the snapshot contains.
         base: Tail,
-        /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// The snapshot replaces a damaged state. The log drops the entries up to `base` and keeps those after
-    /// it: in one atomic step.
+    /// Atomically replaces a damaged state with the snapshot. The log drops the entries up to `base` and
+    /// keeps the later ones.
     Restore {
-        /// The shard.
         shard: ShardId,
-        /// The last entry that the snapshot holds.
+        /// The last entry that the snapshot contains.
         base: Tail,
-        /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// Entries up to here are in the durable state, and the log drops them.
+    /// Drops the log's entries up to `base`, which the durable state contains.
     Truncate {
-        /// The shard.
         shard: ShardId,
-        /// The last entry that is dropped.
+        /// The last entry to drop.
         base: Tail,
     },
-    /// The shard's log and state are deleted, because this disk is no longer a replica; its seal stays.
-    Drop {
-        /// The shard.
-        shard: ShardId,
-    },
+    /// Deletes the shard's log and state, because this disk is no longer a replica. The seal remains.
+    Drop { shard: ShardId },
 }
 
-/// What a disk holds of one shard when a node starts.
+/// A shard as found on disk when a node starts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct StoredShard {
-    /// The shard.
     pub shard: ShardId,
     /// The last seal.
     pub seal: Epoch,
-    /// The log; after truncation its base is the last entry that was dropped.
+    /// After a truncation, the log's base is the last entry that was dropped.
     pub log: super::log::LogIndex,
-    /// Up to where the durable state holds the log; at least the log's base.
+    /// The position up to which the log has been applied to the durable state. It is at least the log's base.
     pub applied: Position,
     /// Whether the state can be used.
     pub state: StoredState,
 }
 
-/// The condition of a shard's state on a disk.
+/// The condition of a shard's state on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum StoredState {
-    /// It is what was written.
+    /// The state matches what was written.
     #[default]
-    Sound,
-    /// It is damaged or missing, and the log does not reach back far enough to rebuild it.
+    Intact,
+    /// The state is damaged or missing, and the log does not reach back far enough to rebuild it.
     Damaged,
 }

@@ -1,66 +1,66 @@
-//! One copy of a shard log: its seal, its entries' stamps, and which of them are on the disk.
+//! One replica of a shard log: its seal, the stamps of its entries, and how much of it is durable.
 //!
-//! Every durable change is a record in the node's one write-ahead log, which reaches the disk in order. So
-//! later steps can build on queued records at once, and no record of an older epoch follows a durable seal.
+//! Every durable change is a record in the node's single write-ahead log, which reaches the disk in order.
+//! Later steps can therefore build on queued records immediately, and no record from an older epoch follows a
+//! durable seal.
 
-mod restoring;
+mod state_restore;
 
 use smallvec::SmallVec;
 
 use crate::ids::{Epoch, NodeId, Position, ShardId, Tail};
 
-use super::effect::{Context, ShardEffect};
+use super::effect::{ShardEffect, StepContext};
 use super::log::LogIndex;
-use super::messages::{Append, Appended, Entry, Fetch, Outcome, RANGE_ENTRIES_MAX, ShardEpoch};
+use super::messages::{Append, AppendResult, Appended, Entry, Fetch, RANGE_ENTRIES_MAX, ShardEpoch};
 use super::ranges::FetchedRange;
 use super::record::{Record, SnapshotId, StoredShard, StoredState, WriteSeq};
 use super::rules::{Rule, Rules};
-use restoring::Restoring;
-pub(crate) use restoring::{ASK_EVERY, nothing};
+use state_restore::StateRequest;
+pub(crate) use state_restore::{STATE_REQUEST_INTERVAL, disjoint_log};
 
-/// What becomes true when a queued write is durable.
+/// The effect that a queued write has once it is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Promise {
+enum QueuedWrite {
     Seal(Epoch),
     Log(Position),
 }
 
-/// The owner that appends under an epoch, and how far the log is known to equal its own.
+/// The owner that appends in an epoch, and the position up to which this log is known to match the owner's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Caller {
+struct OwnerLink {
     epoch: Epoch,
     node: NodeId,
     matched: Position,
-    /// The position that the owner has been told.
-    told: Position,
-    /// An append has not been answered yet: it waits for the disk, or for the seal.
-    waits: bool,
+    /// The last position acknowledged to the owner.
+    acked: Position,
+    /// An append has not been answered yet, because it is waiting for the disk or for the seal.
+    reply_pending: bool,
 }
 
-/// One copy of a shard log.
+/// One replica of a shard log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReplicaCore {
     shard: ShardId,
-    /// The newest seal, perhaps still on its way to the disk.
+    /// The newest seal, which may not be durable yet.
     seal: Epoch,
-    /// The newest durable seal.
-    sealed: Epoch,
-    /// The log, with what is still on its way to the disk.
+    durable_seal: Epoch,
+    /// The log, including entries that are not durable yet.
     log: LogIndex,
-    /// Up to where the log, as it is now, is durable.
+    /// The position up to which the current log is durable.
     durable: Position,
-    queued: SmallVec<[(WriteSeq, Promise); 1]>,
-    caller: Option<Caller>,
-    /// The position up to which a write quorum has the log, as the owner has reported.
+    queued: SmallVec<[(WriteSeq, QueuedWrite); 1]>,
+    owner: Option<OwnerLink>,
+    /// The commit position, as reported by the owner.
     commit: Position,
-    /// The position up to which the state was told to apply.
+    /// The position of the last `Apply` effect.
     applied: Position,
-    /// The state below the log is damaged.
-    restoring: Option<Box<Restoring>>,
+    /// Set while the state that precedes the log is damaged.
+    restoring: Option<Box<StateRequest>>,
 }
 
 impl ReplicaCore {
-    /// The copy as the disk has it.
+    /// Creates the replica from its stored form.
     pub fn restore(stored: StoredShard) -> ReplicaCore {
         let StoredShard { shard, seal, log, applied, state } = stored;
         let applied = applied.max(log.base().position);
@@ -68,43 +68,42 @@ impl ReplicaCore {
         ReplicaCore {
             shard,
             seal,
-            sealed: seal,
+            durable_seal: seal,
             log,
             durable,
             queued: SmallVec::new(),
-            caller: None,
+            owner: None,
             commit: Position(0),
             applied,
             restoring: (state == StoredState::Damaged).then(Box::default),
         }
     }
 
-    /// The newest seal, durable or not: nothing of an older epoch is accepted or served.
+    /// Returns the newest seal, durable or not. Nothing from an older epoch is accepted or served.
     pub fn seal(&self) -> Epoch {
         self.seal
     }
 
-    /// Whether this epoch is sealed, durably, and none above it is.
+    /// Whether `epoch` is durably sealed and no newer epoch is sealed.
     pub fn is_sealed_at(&self, epoch: Epoch) -> bool {
-        self.seal == epoch && self.sealed == epoch
+        self.seal == epoch && self.durable_seal == epoch
     }
 
-    /// The log.
     pub fn log(&self) -> &LogIndex {
         &self.log
     }
 
-    /// Up to where the log is durable.
+    /// Returns the position up to which the log is durable.
     pub fn durable(&self) -> Position {
         self.durable
     }
 
-    /// Up to where the state was told to apply.
+    /// Returns the position of the last `Apply` effect.
     pub fn applied(&self) -> Position {
         self.applied
     }
 
-    /// The tail to acknowledge a seal with.
+    /// Returns the tail to include in a seal report.
     pub fn sealed_tail<R: Rules>(&self, rules: R) -> Tail {
         if rules.holds(Rule::SealInQueue) {
             return self.log.tail();
@@ -112,63 +111,67 @@ impl ReplicaCore {
         self.log.tail_at(self.durable).unwrap_or(self.log.base())
     }
 
-    /// Seals the shard (rule 7): the record goes behind everything that is queued.
-    pub fn seal_at<R: Rules>(&mut self, cx: &Context<R>, epoch: Epoch, out: &mut Vec<ShardEffect>) {
+    /// Seals the shard (rule 7). The record is queued behind all pending writes.
+    pub fn seal_at<R: Rules>(&mut self, cx: &StepContext<R>, epoch: Epoch, out: &mut Vec<ShardEffect>) {
         self.seal = epoch;
         self.commit = Position(0);
         if !cx.rules.holds(Rule::SealInQueue) {
-            self.sealed = epoch;
+            self.durable_seal = epoch;
             out.extend([ShardEffect::Seal(epoch), ShardEffect::Sealed(epoch)]);
             return;
         }
-        self.caller = self.caller.filter(|caller| caller.epoch >= epoch);
+        self.owner = self.owner.filter(|owner| owner.epoch >= epoch);
         if !cx.rules.holds(Rule::SealDurable) {
-            self.sealed = epoch;
+            self.durable_seal = epoch;
             out.push(ShardEffect::Sealed(epoch));
             return;
         }
-        self.queued.push((cx.seq, Promise::Seal(epoch)));
+        self.queued.push((cx.seq, QueuedWrite::Seal(epoch)));
         out.push(ShardEffect::Seal(epoch));
     }
 
-    /// Notes that the disk has everything up to a write. Returns whether this made the newest seal durable.
-    pub fn settle<R: Rules>(&mut self, cx: &Context<R>, upto: WriteSeq, out: &mut Vec<ShardEffect>) -> bool {
-        let settled = self.queued.iter().take_while(|(seq, _)| *seq <= upto).count();
-        let before = self.sealed;
-        for (_, promise) in self.queued.drain(..settled) {
-            match promise {
-                Promise::Seal(epoch) => self.sealed = self.sealed.max(epoch),
-                Promise::Log(position) => self.durable = self.durable.max(position),
+    /// Records that all writes up to `upto` are durable. Returns whether this made the newest seal durable.
+    pub fn handle_durable<R: Rules>(
+        &mut self,
+        cx: &StepContext<R>,
+        upto: WriteSeq,
+        out: &mut Vec<ShardEffect>,
+    ) -> bool {
+        let completed = self.queued.iter().take_while(|(seq, _)| *seq <= upto).count();
+        let before = self.durable_seal;
+        for (_, write) in self.queued.drain(..completed) {
+            match write {
+                QueuedWrite::Seal(epoch) => self.durable_seal = self.durable_seal.max(epoch),
+                QueuedWrite::Log(position) => self.durable = self.durable.max(position),
             }
         }
-        if settled == 0 {
+        if completed == 0 {
             return false;
         }
-        let sealed = self.sealed > before && self.sealed == self.seal;
+        let sealed = self.durable_seal > before && self.durable_seal == self.seal;
         if sealed {
             out.push(ShardEffect::Sealed(self.seal));
-            self.welcome(out);
+            self.request_resend(out);
         }
-        self.answer(cx, out);
-        self.advance(out);
+        self.acknowledge(cx, out);
+        self.apply_committed(out);
         sealed
     }
 
-    /// Tells an owner whose append arrived before the seal to send again.
-    fn welcome(&mut self, out: &mut Vec<ShardEffect>) {
-        let early = |caller: &Caller| caller.waits && caller.matched == Position(0);
-        if let Some(caller) = self.caller.as_mut().filter(|caller| caller.epoch == self.seal && early(caller))
-        {
-            caller.waits = false;
+    /// Asks an owner whose append arrived before the seal to resend it.
+    fn request_resend(&mut self, out: &mut Vec<ShardEffect>) {
+        let early = |owner: &OwnerLink| owner.reply_pending && owner.matched == Position(0);
+        if let Some(owner) = self.owner.as_mut().filter(|owner| owner.epoch == self.seal && early(owner)) {
+            owner.reply_pending = false;
             let shard = ShardEpoch { shard: self.shard, epoch: self.seal };
-            out.push(ShardEffect::Answer(
-                caller.node,
-                Appended { shard, outcome: Outcome::Mismatch(self.log.clone()) },
+            out.push(ShardEffect::AppendReply(
+                owner.node,
+                Appended { shard, outcome: AppendResult::Mismatch(self.log.clone()) },
             ));
         }
     }
 
-    /// Whether a message of this epoch is accepted (rule 6).
+    /// Whether a message from `epoch` is accepted (rule 6).
     fn accepts<R: Rules>(&self, rules: R, epoch: Epoch) -> bool {
         self.is_sealed_at(epoch)
             || (!rules.holds(Rule::AcceptNothingAbove) && epoch > self.seal)
@@ -176,26 +179,32 @@ impl ReplicaCore {
             || (!rules.holds(Rule::SealOutlivesLog) && self.seal == Epoch(0))
     }
 
-    /// Admits an owner's message, or remembers the owner until its epoch is sealed here.
-    fn admit<R: Rules>(&mut self, cx: &Context<R>, from: NodeId, epoch: Epoch) -> bool {
+    /// Returns whether an owner's message is accepted. If its epoch is not sealed here yet, remembers the
+    /// owner until it is.
+    fn admit<R: Rules>(&mut self, cx: &StepContext<R>, from: NodeId, epoch: Epoch) -> bool {
         let accepted = self.accepts(cx.rules, epoch);
         if accepted || epoch >= self.seal {
-            let known = self.caller.filter(|caller| caller.epoch == epoch && caller.node == from);
-            if known.is_none() && self.caller.is_none_or(|caller| accepted || caller.epoch <= epoch) {
-                self.caller =
-                    Some(Caller { epoch, node: from, matched: Position(0), told: Position(0), waits: false });
+            let known = self.owner.filter(|owner| owner.epoch == epoch && owner.node == from);
+            if known.is_none() && self.owner.is_none_or(|owner| accepted || owner.epoch <= epoch) {
+                self.owner = Some(OwnerLink {
+                    epoch,
+                    node: from,
+                    matched: Position(0),
+                    acked: Position(0),
+                    reply_pending: false,
+                });
             }
-            if let Some(caller) = self.caller.as_mut().filter(|caller| caller.epoch == epoch) {
-                caller.waits = true;
+            if let Some(owner) = self.owner.as_mut().filter(|owner| owner.epoch == epoch) {
+                owner.reply_pending = true;
             }
         }
         accepted
     }
 
-    /// Takes entries from the owner of an epoch.
+    /// Handles an append from the owner of an epoch.
     pub fn append<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         from: NodeId,
         append: Append,
         out: &mut Vec<ShardEffect>,
@@ -204,64 +213,64 @@ impl ReplicaCore {
         if !self.admit(cx, from, shard.epoch) {
             return;
         }
-        if !self.log.holds(previous) {
-            out.push(ShardEffect::Answer(
+        if !self.log.contains(previous) {
+            out.push(ShardEffect::AppendReply(
                 from,
-                Appended { shard, outcome: Outcome::Mismatch(self.log.clone()) },
+                Appended { shard, outcome: AppendResult::Mismatch(self.log.clone()) },
             ));
             return;
         }
         let verified = self.write(cx, previous, entries, out);
-        self.matched_upto(verified);
+        self.advance_matched(verified);
         self.commit = self.commit.max(commit);
-        self.answer(cx, out);
-        self.advance(out);
+        self.acknowledge(cx, out);
+        self.apply_committed(out);
     }
 
-    fn matched_upto(&mut self, position: Position) {
-        if let Some(caller) = &mut self.caller {
-            caller.matched = caller.matched.max(position);
+    fn advance_matched(&mut self, position: Position) {
+        if let Some(owner) = &mut self.owner {
+            owner.matched = owner.matched.max(position);
         }
     }
 
-    /// Adds entries after `previous`, which the log contains. Skips those that it has, and cuts at the first
-    /// that differs (rule 9). Returns the position of the last one.
+    /// Appends entries after `previous`, which must be in the log. Skips entries that are already present,
+    /// and truncates the log at the first conflict (rule 9). Returns the position of the last entry.
     pub fn write<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         previous: Tail,
         mut entries: Vec<Entry>,
         out: &mut Vec<ShardEffect>,
     ) -> Position {
         let mut at = previous.position;
-        let held = entries.iter().take_while(|entry| {
+        let existing = entries.iter().take_while(|entry| {
             let same = self.log.stamp(at.next()) == Some(entry.stamp);
             at = if same { at.next() } else { at };
             same
         });
-        let held = held.count();
+        let existing = existing.count();
         let last = Position(previous.position.0 + entries.len() as u64);
         let cuts_short =
             !cx.rules.holds(Rule::CutAtConflict) && last < self.log.tail().position && !entries.is_empty();
-        if held == entries.len() && !cuts_short {
+        if existing == entries.len() && !cuts_short {
             return last;
         }
-        self.cut(at);
-        entries.drain(..held);
+        self.truncate_after(at);
+        entries.drain(..existing);
         let previous = self.log.tail();
         for entry in &entries {
             self.log.push(entry.stamp);
         }
-        self.queued.push((cx.seq, Promise::Log(last)));
+        self.queued.push((cx.seq, QueuedWrite::Log(last)));
         out.push(ShardEffect::Write(Record::Append { shard: self.shard, previous, entries }));
         last
     }
 
-    /// Ends the log at an entry that it holds.
-    pub fn end_at<R: Rules>(&mut self, cx: &Context<R>, tail: Tail, out: &mut Vec<ShardEffect>) {
+    /// Truncates the log after `tail`, which must be in the log.
+    pub fn end_at<R: Rules>(&mut self, cx: &StepContext<R>, tail: Tail, out: &mut Vec<ShardEffect>) {
         if self.log.tail() != tail {
-            self.cut(tail.position);
-            self.queued.push((cx.seq, Promise::Log(tail.position)));
+            self.truncate_after(tail.position);
+            self.queued.push((cx.seq, QueuedWrite::Log(tail.position)));
             out.push(ShardEffect::Write(Record::Append {
                 shard: self.shard,
                 previous: tail,
@@ -270,43 +279,47 @@ impl ReplicaCore {
         }
     }
 
-    fn cut(&mut self, position: Position) {
-        self.log.cut(position);
+    fn truncate_after(&mut self, position: Position) {
+        self.log.truncate_after(position);
         self.durable = self.durable.min(position);
-        for (_, promise) in &mut self.queued {
-            if let Promise::Log(upto) = promise {
+        for (_, write) in &mut self.queued {
+            if let QueuedWrite::Log(upto) = write {
                 *upto = position.min(*upto);
             }
         }
     }
 
     /// Acknowledges the entries that match and are durable (rule 9).
-    fn answer<R: Rules>(&mut self, cx: &Context<R>, out: &mut Vec<ShardEffect>) {
-        let Some(caller) = self.caller.as_mut().filter(|caller| caller.waits && caller.matched > Position(0))
+    fn acknowledge<R: Rules>(&mut self, cx: &StepContext<R>, out: &mut Vec<ShardEffect>) {
+        let Some(owner) =
+            self.owner.as_mut().filter(|owner| owner.reply_pending && owner.matched > Position(0))
         else {
             return;
         };
         let (reached, matched) = match cx.rules.holds(Rule::AckMatched) {
-            true => (caller.matched.min(self.durable), caller.matched),
+            true => (owner.matched.min(self.durable), owner.matched),
             false => (self.durable, self.log.tail().position),
         };
         let reached = if cx.rules.holds(Rule::AckDurable) { reached } else { matched };
-        if reached < matched && reached <= caller.told {
+        if reached < matched && reached <= owner.acked {
             return;
         }
-        caller.waits = reached < matched;
-        caller.told = caller.told.max(reached);
-        let shard = ShardEpoch { shard: self.shard, epoch: caller.epoch };
-        out.push(ShardEffect::Answer(caller.node, Appended { shard, outcome: Outcome::Matched(reached) }));
+        owner.reply_pending = reached < matched;
+        owner.acked = owner.acked.max(reached);
+        let shard = ShardEpoch { shard: self.shard, epoch: owner.epoch };
+        out.push(ShardEffect::AppendReply(
+            owner.node,
+            Appended { shard, outcome: AppendResult::Matched(reached) },
+        ));
     }
 
-    /// Lets the state apply entries that are committed, match, and are durable (rule 14).
-    fn advance(&mut self, out: &mut Vec<ShardEffect>) {
-        let matched = self.caller.map_or(Position(0), |caller| caller.matched);
+    /// Applies the entries that are committed, matched and durable (rule 14).
+    fn apply_committed(&mut self, out: &mut Vec<ShardEffect>) {
+        let matched = self.owner.map_or(Position(0), |owner| owner.matched);
         self.apply_upto(self.commit.min(matched), out);
     }
 
-    /// Lets the state apply entries up to here, as far as the log is durable.
+    /// Applies entries up to `position`, as far as the log is durable.
     pub fn apply_upto(&mut self, position: Position, out: &mut Vec<ShardEffect>) {
         let upto = position.min(self.durable);
         if upto > self.applied && self.restoring.is_none() {
@@ -315,10 +328,10 @@ impl ReplicaCore {
         }
     }
 
-    /// Takes a complete snapshot (rule 10). Returns whether the log now reaches its base.
+    /// Installs a complete snapshot (rule 10). Returns whether the log now reaches the snapshot's base.
     pub fn install<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         from: NodeId,
         epoch: Epoch,
         (base, snapshot): (Tail, SnapshotId),
@@ -328,14 +341,14 @@ impl ReplicaCore {
         if admitted && self.restoring.is_some() {
             return self.restore_state(cx, (base, snapshot), out);
         }
-        let held = self.log.holds(base) && cx.rules.holds(Rule::SnapshotKeepsSuffix);
-        let old = base.position <= self.applied && cx.rules.holds(Rule::SnapshotKeepsSuffix);
-        if !admitted || held || old {
+        let has_base = self.log.contains(base) && cx.rules.holds(Rule::SnapshotKeepsSuffix);
+        let is_stale = base.position <= self.applied && cx.rules.holds(Rule::SnapshotKeepsSuffix);
+        if !admitted || has_base || is_stale {
             out.push(ShardEffect::Discard(snapshot));
             if admitted {
-                // What is applied is committed, and so in the owner's log.
-                self.matched_upto(if held { base.position } else { self.applied });
-                self.answer(cx, out);
+                // Applied entries are committed, so the owner's log has them too.
+                self.advance_matched(if has_base { base.position } else { self.applied });
+                self.acknowledge(cx, out);
             }
             return admitted;
         }
@@ -343,10 +356,10 @@ impl ReplicaCore {
         true
     }
 
-    /// Replaces state and log by a snapshot.
+    /// Replaces the state and the log with a snapshot.
     fn replace<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         (base, snapshot): (Tail, SnapshotId),
         out: &mut Vec<ShardEffect>,
     ) {
@@ -354,50 +367,50 @@ impl ReplicaCore {
             out.push(ShardEffect::Write(Record::Truncate { shard: self.shard, base }));
         }
         out.push(ShardEffect::Write(Record::Snapshot { shard: self.shard, base, snapshot }));
-        self.forget_log();
+        self.clear_log();
         self.log = LogIndex::starting_after(base);
         self.applied = base.position;
-        self.queued.push((cx.seq, Promise::Log(base.position)));
-        self.matched_upto(base.position);
-        self.answer(cx, out);
+        self.queued.push((cx.seq, QueuedWrite::Log(base.position)));
+        self.advance_matched(base.position);
+        self.acknowledge(cx, out);
     }
 
-    fn forget_log(&mut self) {
+    fn clear_log(&mut self) {
         self.restoring = None;
         self.log = LogIndex::default();
         self.durable = Position(0);
         self.applied = Position(0);
-        self.queued.retain(|(_, promise)| matches!(promise, Promise::Seal(_)));
+        self.queued.retain(|(_, write)| matches!(write, QueuedWrite::Seal(_)));
     }
 
-    /// Deletes the log, because this disk is no longer a replica (rule 7: only after a commit). The seal
-    /// stays.
-    pub fn give_up<R: Rules>(&mut self, cx: &Context<R>, out: &mut Vec<ShardEffect>) {
+    /// Deletes the log because this disk is no longer a replica, which happens only after a commit (rule 7).
+    /// The seal remains.
+    pub fn delete_log<R: Rules>(&mut self, cx: &StepContext<R>, out: &mut Vec<ShardEffect>) {
         if self.log == LogIndex::default() {
             return;
         }
-        self.forget_log();
-        self.caller = None;
+        self.clear_log();
+        self.owner = None;
         out.push(ShardEffect::Write(Record::Drop { shard: self.shard }));
         if !cx.rules.holds(Rule::SealOutlivesLog) {
             self.seal = Epoch(0);
-            self.sealed = Epoch(0);
+            self.durable_seal = Epoch(0);
             self.queued.clear();
             out.push(ShardEffect::Write(Record::Seal { epoch: Epoch(0), shards: vec![self.shard] }));
         }
     }
 
-    /// Sends a part of the log to a new owner that recovers under exactly this seal, and wants the log of
-    /// this disk.
-    pub fn give<R: Rules>(
+    /// Sends a part of the log to a new owner, provided that it is recovering in exactly the sealed epoch and
+    /// has requested this disk's log.
+    pub fn handle_fetch<R: Rules>(
         &mut self,
-        cx: &Context<R>,
+        cx: &StepContext<R>,
         from: NodeId,
         fetch: &Fetch,
         out: &mut Vec<ShardEffect>,
     ) {
-        let same = fetch.disk == cx.me.disk || !cx.rules.holds(Rule::CopyFromSameDisk);
-        if !self.is_sealed_at(fetch.shard.epoch) || !same {
+        let same_disk = fetch.disk == cx.me.disk || !cx.rules.holds(Rule::CopyFromSameDisk);
+        if !self.is_sealed_at(fetch.shard.epoch) || !same_disk {
             return;
         }
         let Some(previous) = self.log.last_common(&fetch.log) else {
@@ -408,7 +421,7 @@ impl ReplicaCore {
         };
         let tail = self.log.tail();
         let last = tail.position.min(Position(previous.position.0 + RANGE_ENTRIES_MAX));
-        out.push(ShardEffect::Give(from, FetchedRange { shard: fetch.shard, previous, last, tail }));
+        out.push(ShardEffect::FetchReply(from, FetchedRange { shard: fetch.shard, previous, last, tail }));
     }
 
     /// Drops entries that the durable state contains.

@@ -1,26 +1,26 @@
-//! The rules of the protocol that can be broken on purpose, to show that the checks would notice.
+//! The protocol's safeguards, which tests can disable to show that the checks would notice.
 //!
-//! The cores ask a [`Rules`] value before each step that a rule governs. In a product build that is
-//! [`AllRules`], which has no size and always answers yes, so the compiler removes the other branches. The
-//! model and the simulation bring their own type, which switches off one rule.
+//! The cores consult a [`Rules`] value before each step that a rule governs. A production build uses
+//! [`AllRules`], which is zero-sized and always returns true, so the compiler removes the other branches. The
+//! model checker and the simulation supply their own type, which disables one rule.
 
-/// A rule without which the tests find a broken promise. The numbers are those of
-/// `docs/design/protocol.md`, which explains each rule; `tests/tidy` compares the two.
+/// A safeguard without which the tests find a violated guarantee. The numbers refer to
+/// `docs/design/protocol.md`, which explains each rule. `tests/tidy` checks that the two agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rule {
-    /// 1: a proposal builds on the committed map, and is void where it does not.
+    /// 1: a proposal is void unless it builds on the committed map.
     BuildOnCommitted,
-    /// 3: a commit has effect only for the pending epoch.
+    /// 3: a commit takes effect only for the pending epoch.
     CommitPendingOnly,
-    /// 3: a commit has effect only if it was written in the term in which it was decided.
+    /// 3: a commit takes effect only if it was written in the term in which it was decided.
     CommitInItsTerm,
     /// 4: an epoch belongs to one boot of its owner.
     EpochOfOneBoot,
-    /// 5: recovery under an epoch begins at most once.
+    /// 5: recovery starts at most once per epoch.
     RecoverOnce,
-    /// 6: a replica accepts nothing above its seal.
+    /// 6: a replica accepts nothing from an epoch newer than its seal.
     AcceptNothingAbove,
-    /// 6: a replica accepts nothing below its seal.
+    /// 6: a replica accepts nothing from an epoch older than its seal.
     AcceptNothingBelow,
     /// 7: a seal goes through the shard's queue, and the tail is read after it.
     SealInQueue,
@@ -28,115 +28,115 @@ pub enum Rule {
     SealDurable,
     /// 7: a seal outlives the log.
     SealOutlivesLog,
-    /// 7: a control state that is older than the disk gives no log up.
+    /// 7: a log is not deleted because of a control state that is older than the disk.
     LogOutlivesRestart,
-    /// 9: a replica cuts only at a position whose stamp differs.
+    /// 9: a replica truncates its log only at a position where the stamps differ.
     CutAtConflict,
-    /// 9: a replica acknowledges what it has matched, not its own tail.
+    /// 9: a replica acknowledges the matched position, not its own tail.
     AckMatched,
-    /// 9: an acknowledgement follows the disk.
+    /// 9: a replica acknowledges only durable entries.
     AckDurable,
-    /// 10: a snapshot is installed in one atomic step.
+    /// 10: a snapshot is installed atomically.
     SnapshotAtomic,
-    /// 10: a snapshot whose base the log already holds is ignored.
+    /// 10: a snapshot is ignored if the log already contains its base.
     SnapshotKeepsSuffix,
-    /// 11: tails count only from nodes that are replicas of the committed map.
+    /// 11: only tails from replicas in the committed map count.
     TailsOfCommitted,
-    /// 11: tails count only from the same disk.
+    /// 11: a tail counts only if it comes from the disk listed in the committed map.
     TailsOfSameDisk,
-    /// 11: the log is copied from the disk whose tail won, not from another of the same node.
+    /// 11: the log is copied from the disk whose tail won, not from another disk of the same node.
     CopyFromSameDisk,
-    /// 15: a replica whose state is damaged owns nothing and gives no snapshot before it has the state again.
+    /// 15: a replica with a damaged state cannot own the shard or send snapshots until the state is restored.
     OwnWithState,
-    /// 11: the seals of a quorum are needed, not of one.
+    /// 11: recovery needs seals from a quorum, not just from one replica.
     SealQuorum,
-    /// 11: tails compare by stamp before position.
+    /// 11: tails are compared by stamp first, then by position.
     StampBeforePosition,
     /// 12: the new owner writes a barrier.
     Barrier,
-    /// 13: an owner serves only once the commit is applied.
+    /// 13: an owner serves only after it has applied the commit.
     ServeAfterCommit,
-    /// 16: a grant counts only once the newest proposal that it names is applied.
+    /// 16: a lease grant takes effect only after the proposal that it refers to is applied.
     GrantAfterApply,
-    /// 16: a lease is as long as its grant says, not as the node is set to.
+    /// 16: the lease grant determines the lease length, regardless of the node's configuration.
     LeaseAsGranted,
     /// 16: a node that cannot make progress stops renewing its lease.
     RenewWithProgress,
-    /// 17: a takeover waits for the old owner's lease.
+    /// 17: a takeover waits for the old owner's lease to expire.
     WaitForLease,
-    /// 17: a new leader waits for the leases that another may have granted.
+    /// 17: a new leader waits for leases from earlier leaders to expire.
     WaitAfterElection,
-    /// 17: the leader grants only while a quorum has lately heard it.
+    /// 17: the leader grants leases only if a quorum has acknowledged a recent heartbeat.
     GrantWithQuorum,
-    /// 17: that earlier leaders were last heard at some moment, a quorum of voters must say.
+    /// 17: the time of the last contact with earlier leaders must be confirmed by a quorum of voters.
     UnheardByQuorum,
-    /// 17: while the voters change, a quorum of the old ones and one of the new ones must hear the leader.
+    /// 17: during a change of voters, quorums of both the old and the new voters must acknowledge the leader.
     QuorumOfEachSet,
-    /// 17: a leader grants nothing that may outlast the bound in the control log.
+    /// 17: a leader grants no lease that could outlast the bound in the control log.
     GrantWithinBound,
-    /// 17: the bound is lowered only once all that was granted under it has run out.
+    /// 17: the bound is lowered only after all leases granted under it have expired.
     BoundOutlasted,
-    /// 18: a lease is over as soon as the wall clock shows that the machine has stood still for as long.
+    /// 18: a machine pause that the wall clock reveals is deducted from the lease.
     WallClockEndsLease,
-    /// 18: a reply needs a live lease.
+    /// 18: a reply needs a valid lease.
     ReplyWithLease,
     /// 18: a reply needs an unsealed shard.
     ReplyUnsealed,
-    /// 26: a request that a shard may have forgotten is not taken for a new one.
+    /// 26: a request that a shard may have forgotten is not treated as new.
     ForgottenIsNotNew,
-    /// 27: a workload's task on a shard keeps its place until its last call is over.
+    /// 27: a workload's task on a shard lives until its last call has finished.
     TaskKeepsItsPlace,
-    /// 28: rows that objects share are read and written by one call at a time.
+    /// 28: rows that objects share are accessed by one call at a time.
     SharedRowsInTurn,
-    /// 29: an instance takes to another shard only what is committed.
+    /// 29: an instance carries only committed data to another shard.
     MemoryOfCommitted,
-    /// 30: a timer fires by what its row says in its turn.
+    /// 30: a timer's row, as read when its call runs, decides whether it fires.
     TimerFiresByItsRow,
-    /// 31: a timer's own change comes before those of the call that it makes.
+    /// 31: a timer's own update is ordered before the writes of its call.
     TimerChangesFirst,
-    /// 32: timers are due by the clocks of most members, not by the owner's.
+    /// 32: timers use the median clock of the voters, not the owner's clock.
     ClockOfMostMembers,
-    /// 33: messages are named by the epoch as well, since positions may come again.
+    /// 33: a message's name includes the epoch, because positions can be reused.
     MessageNamedByEpoch,
-    /// 34: a message leaves once it is committed.
+    /// 34: a message is sent only after it is committed.
     MessageLeavesCommitted,
-    /// 34: a delivery begins with the oldest message whose arrival is not confirmed.
+    /// 34: a delivery starts with the oldest unconfirmed message.
     MessagesFromOldest,
-    /// 35: what is at or below the mark has arrived.
+    /// 35: messages at or below the delivery mark are skipped as duplicates.
     MessageArrivesOnce,
-    /// 35: an arrival is confirmed once it is committed, also that of a message which was there before.
+    /// 35: an arrival is confirmed only after it is committed, even for a duplicate.
     MessageConfirmedCommitted,
-    /// 36: messages of an object are carried out in the order in which they have arrived.
+    /// 36: an object's messages are processed in arrival order.
     MessagesInOrder,
-    /// 37: that a value has expired is decided in the log, not by whoever reads it.
+    /// 37: expiry is decided in the log, not at read time.
     ExpiryInLog,
-    /// 38: the parts of a value are logged before the batch that names them.
+    /// 38: the parts of a value are logged before the batch that refers to them.
     PartsBeforeValue,
-    /// 38: parts that no value names are found by a row that says so.
+    /// 38: a marker row identifies parts that no value may refer to, so that they can be found.
     PartsAreFound,
-    /// 39: no batch of an object is logged while a question of it runs.
+    /// 39: no batch is logged for an object while one of its queries is running.
     WholeCalls,
-    /// 39: an answer leaves when all that it could see is committed.
+    /// 39: a query's reply is released only when every write that it could see is committed.
     AnswerOfCommitted,
-    /// 39: a question waits for no call, nor for a place that calls fill.
+    /// 39: a query never waits for a call, or for a resource that calls can exhaust.
     AsksWaitForNoCall,
-    /// 40: a follower's place is read before another batch can follow its question.
+    /// 40: a subscriber's cursor is read before another batch can follow its query.
     PlaceWithState,
-    /// 40: the events of a call become rows while no question of its object runs.
+    /// 40: a call's events are stored while none of its object's queries is running.
     KeptOnceFollowed,
-    /// 40: events behind a recheck wait for its answer.
+    /// 40: events after a recheck are held until its query returns.
     RecheckHoldsBack,
-    /// 41: an event is told when it is committed.
+    /// 41: an event is sent only after it is committed.
     EventLeavesCommitted,
-    /// 41: the owner begins at the place that the node names.
+    /// 41: the owner starts from the cursor that the node supplies.
     EventsFromPlace,
-    /// 41: an id has a word that is drawn by chance.
+    /// 41: an event ID has a random part.
     EventIdByChance,
-    /// 42: a hint waits until all that its call could see is committed.
+    /// 42: an ephemeral event is held until every write that its call could see is committed.
     HintOfCommitted,
-    /// 43: the message of a socket's end is written with the removal of its row.
+    /// 43: a WebSocket's close message is written in the same batch that removes its row.
     EndWithItsRow,
-    /// 43: the owner asks the node of a socket, and relies on no notice.
+    /// 43: the owner polls the node that holds a WebSocket, instead of relying on a notification.
     NodeIsAsked,
     /// 44: an attempt starts only before its deadline, converted to the owner's clock by the sender.
     StartBeforeDeadline,
@@ -144,14 +144,13 @@ pub enum Rule {
     DeadlineOfOneProcess,
     /// 44: once a retry has arrived, earlier attempts of the call do not start.
     RetryFencesEarlier,
-    /// 44: an attempt starts only in the epoch that it names.
+    /// 44: an attempt starts only in the epoch given in its start limit.
     AttemptOfOneEpoch,
     /// 44: a call is not answered while an attempt without a reply could still start.
     AnswerAfterAttempts,
 }
 
 impl Rule {
-    /// All of them.
     pub const ALL: [Rule; 70] = [
         Rule::BuildOnCommitted,
         Rule::CommitPendingOnly,
@@ -226,13 +225,13 @@ impl Rule {
     ];
 }
 
-/// Says which rules are in force.
+/// Decides which rules are enforced.
 pub trait Rules: Copy {
-    /// Whether this rule is in force.
+    /// Whether `rule` is enforced.
     fn holds(self, rule: Rule) -> bool;
 }
 
-/// Every rule is in force: what a product runs with.
+/// Enforces every rule. Production builds use this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AllRules;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A time on one node's monotonic clock, which includes suspended time, in nanoseconds; never compared
-/// with a time on another clock.
+/// A time on one node's monotonic clock, in nanoseconds. The clock includes suspended time. Times from
+/// different clocks are never compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Time(pub u64);
 
 impl Time {
-    /// The time that has passed since an earlier moment; zero if that is not earlier.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     #[must_use]
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -42,75 +42,76 @@ impl Sub<Duration> for Time {
     }
 }
 
-/// The rates of two nodes' clocks differ by less than this part: far more than those of any quartz.
-const DRIFT_PART: u32 = 50;
-/// The smallest margin for clocks that run at different rates.
-const DRIFT_LEAST: Duration = Duration::from_millis(20);
-/// The longest interval between two renewals, however long a lease is. The leader must notice soon which
-/// nodes do not answer, and whether a second process uses the same id.
-const RENEW_MOST: Duration = Duration::from_secs(1);
-/// After this many heartbeats without an acknowledgement a leader stops granting leases. One heartbeat may be
-/// lost, and the next one late.
+/// The clock rates of two nodes differ by less than one part in this many. Any quartz clock is far more
+/// accurate.
+const DRIFT_DIVISOR: u32 = 50;
+/// The minimum margin for clock drift.
+const DRIFT_MARGIN_MIN: Duration = Duration::from_millis(20);
+/// The maximum interval between renewals, however long the lease is. The leader must quickly notice
+/// unreachable nodes, and a second process that uses the same ID.
+const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// A leader stops granting leases after this many unacknowledged heartbeats. One heartbeat may be lost, and
+/// the next one late.
 const HEARTBEATS_IN_WINDOW: u32 = 3;
 
-/// After this time on one node's clock, `span` has passed on the clock of any other node.
+/// Returns how long to wait on one node's clock so that `span` has passed on every other node's clock.
 #[must_use]
-pub fn outlasting(span: Duration) -> Duration {
-    span + (span / DRIFT_PART).max(DRIFT_LEAST)
+pub fn add_drift_margin(span: Duration) -> Duration {
+    span + (span / DRIFT_DIVISOR).max(DRIFT_MARGIN_MIN)
 }
 
-/// The least time that passes on any other node's clock while `span` passes on this one.
+/// Returns the minimum time that passes on any other node's clock while `span` passes on this one.
 #[must_use]
-pub fn at_least(span: Duration) -> Duration {
-    span - span / DRIFT_PART
+pub fn subtract_drift_margin(span: Duration) -> Duration {
+    span - span / DRIFT_DIVISOR
 }
 
-/// A time on this node's clock that is not earlier than `age` ago on another node's clock.
+/// Returns a local time that is no earlier than `age` ago on another node's clock.
 #[must_use]
-pub fn so_long_ago(now: Time, age: Duration) -> Time {
-    now - at_least(age)
+pub fn time_from_remote_age(now: Time, age: Duration) -> Time {
+    now - subtract_drift_margin(age)
 }
 
-/// The durations of the protocol. Each node has its own, and safety does not depend on two nodes using the
-/// same.
+/// The protocol's timeouts and intervals. Each node has its own, and safety does not require nodes to agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// The length of the leases that this node grants while it leads. A node may serve for this long after it
-    /// sent the renewal.
+    /// The length of the leases that this node grants as leader. A node may serve for this long after sending
+    /// its renewal.
     pub lease: Duration,
-    /// The longest interval between renewals: a quarter of a lease.
+    /// The maximum interval between renewals: a quarter of the lease.
     pub renew_every: Duration,
     /// The leader grants leases only within this time after sending a heartbeat that a quorum has
     /// acknowledged.
     pub quorum_window: Duration,
-    /// How long the leader waits for the seals of all live nodes before it goes on with a quorum.
+    /// How long the leader waits for seals from all live nodes before it continues with a quorum.
     pub ack_wait: Duration,
     /// How long an owner lets running calls finish before a planned change is proposed.
     pub hold: Duration,
-    /// When an owner starts calls again if no proposal follows.
+    /// How long an owner holds calls if no proposal follows.
     pub hold_max: Duration,
     /// How often the shell must call `step` with a tick.
     pub tick: Duration,
-    /// How long a message stays unanswered before it is sent again.
+    /// How long to wait for a reply before resending a message.
     pub resend: Duration,
-    /// How long an owner may have no write quorum, or no answer from its source, before it tells the leader.
+    /// How long an owner may go without a write quorum, or without a reply from its source, before it reports
+    /// this to the leader.
     pub stuck: Duration,
-    /// How long a recovery, a proposal or a commit may take before the leader tries again; doubles with each
+    /// How long a recovery, a proposal or a commit may take before the leader retries. Doubles with each
     /// attempt.
     pub retry: Duration,
-    /// The longest that `retry` grows to.
+    /// The upper limit for `retry`.
     pub retry_max: Duration,
-    /// How long an unreachable node stays a replica before its replicas are replaced.
+    /// How long an unreachable node keeps its replicas before they are replaced.
     pub replica_grace: Duration,
-    /// How long replicas must be unreachable before a shard goes on without them that cannot be written
-    /// otherwise. Most restarts are over by then, and need no new copy.
+    /// How long replicas must be unreachable before a shard that cannot otherwise commit writes continues
+    /// without them. Most restarts finish within this time, and need no new copy.
     pub shrink_after: Duration,
-    /// How long a shard that was moved for balance is not moved for balance again.
+    /// Minimum time between two rebalancing moves of the same shard.
     pub cool_down: Duration,
 }
 
 impl Timing {
-    /// The defaults of a cluster.
+    /// The cluster defaults.
     pub const DEFAULT: Timing = Timing {
         lease: Duration::from_millis(1000),
         renew_every: Duration::from_millis(250),
@@ -128,19 +129,19 @@ impl Timing {
         cool_down: Duration::from_secs(300),
     };
 
-    /// The same with leases of another length.
+    /// Sets the lease length and the renewal interval that follows from it.
     #[must_use]
     pub fn with_lease(self, lease: Duration) -> Timing {
-        Timing { lease, renew_every: (lease / 4).min(RENEW_MOST), ..self }
+        Timing { lease, renew_every: (lease / 4).min(RENEW_INTERVAL_MAX), ..self }
     }
 
-    /// The same for a control group whose leader sends heartbeats so often.
+    /// Adjusts the timing for a Raft group with this heartbeat interval.
     #[must_use]
-    pub fn with_heartbeats(self, every: Duration) -> Timing {
-        Timing { quorum_window: self.quorum_window.max(every * HEARTBEATS_IN_WINDOW), ..self }
+    pub fn with_heartbeats(self, interval: Duration) -> Timing {
+        Timing { quorum_window: self.quorum_window.max(interval * HEARTBEATS_IN_WINDOW), ..self }
     }
 
-    /// The same with another wait for seals.
+    /// Sets the wait for seals.
     #[must_use]
     pub fn with_ack_wait(self, ack_wait: Duration) -> Timing {
         // A proposal that is replaced before its seals have arrived would never be committed.
@@ -152,11 +153,11 @@ impl Timing {
         }
     }
 
-    /// The same with another wait for calls under way.
+    /// Sets the wait for running calls.
     #[must_use]
     pub fn with_hold(self, hold: Duration) -> Timing {
-        // The leader proposes after twice this time at the latest. If calls started again earlier, the pause
-        // would be useless.
+        // The leader proposes after at most twice this time. If calls resumed earlier, the hold would be
+        // useless.
         Timing { hold, hold_max: self.hold_max.max(hold * 4), ..self }
     }
 }
@@ -176,21 +177,21 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_slow_heartbeats_may_miss_one_and_grants_on() {
+    fn slow_heartbeats_widen_quorum_window() {
         assert_eq!(Timing::DEFAULT.with_heartbeats(ms(100)), Timing::DEFAULT);
         assert_eq!(Timing::DEFAULT.with_heartbeats(ms(1000)).quorum_window, ms(3000));
     }
 
     #[test]
-    fn long_leases_are_renewed_often_and_waited_for_longer() {
+    fn renewal_and_margin_scale_with_lease() {
         assert_eq!(Timing::DEFAULT.with_lease(ms(1000)), Timing::DEFAULT);
         assert_eq!(Timing::DEFAULT.with_lease(ms(400)).renew_every, ms(100));
         assert_eq!(Timing::DEFAULT.with_lease(ms(60_000)).renew_every, ms(1000));
-        assert_eq!((outlasting(ms(1000)), outlasting(ms(60_000))), (ms(1020), ms(61_200)));
+        assert_eq!((add_drift_margin(ms(1000)), add_drift_margin(ms(60_000))), (ms(1020), ms(61_200)));
     }
 
     #[test]
-    fn what_is_waited_for_is_not_given_up_before() {
+    fn timeouts_exceed_configured_waits() {
         assert_eq!(Timing::DEFAULT.with_ack_wait(ms(500)).with_hold(ms(100)), Timing::DEFAULT);
         let slow = Timing::DEFAULT.with_ack_wait(ms(60_000)).with_hold(ms(10_000));
         assert!(slow.retry > slow.ack_wait && slow.retry_max > slow.retry && slow.hold_max > slow.hold * 2);

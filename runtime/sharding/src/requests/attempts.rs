@@ -12,14 +12,13 @@ use serde::{Deserialize, Serialize};
 use super::id::RequestId;
 use crate::ids::{Epoch, NodeId};
 use crate::protocol::rules::{Rule, Rules};
-use crate::protocol::timing::{Time, at_least, outlasting};
+use crate::protocol::timing::{Time, add_drift_margin, subtract_drift_margin};
 
 /// A time on one process's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockReading {
     /// Random for each process. Times of different incarnations are not comparable.
     pub incarnation: u64,
-    /// The time.
     pub time: Time,
 }
 
@@ -44,16 +43,16 @@ impl PeerClock {
         *self = PeerClock::new(if is_better { reading } else { known }, now.max(self.received));
     }
 
-    /// The earliest time that the peer's clock can show at local time `at`.
+    /// Returns the earliest time that the peer's clock can show at local time `at`.
     pub fn earliest(&self, at: Time) -> ClockReading {
         let time = match at >= self.received {
-            true => self.reading.time + at_least(at - self.received),
-            false => self.reading.time - outlasting(self.received - at),
+            true => self.reading.time + subtract_drift_margin(at - self.received),
+            false => self.reading.time - add_drift_margin(self.received - at),
         };
         ClockReading { time, ..self.reading }
     }
 
-    /// The time since the last update.
+    /// Returns the time since the last update.
     pub fn age(&self, now: Time) -> Duration {
         now - self.received
     }
@@ -106,8 +105,7 @@ impl Fences {
     /// Fences the attempts of `id` with fewer than `retries` retries. The call had `time_left` when the retry
     /// was sent.
     ///
-    /// # Errors
-    /// The table was full, and is now empty.
+    /// Fails if the table was full, in which case it is now empty.
     pub fn insert(
         &mut self,
         id: RequestId,
@@ -128,7 +126,7 @@ impl Fences {
         }
         let fence = self.calls.entry(id).or_default();
         fence.retries = fence.retries.max(retries);
-        fence.expires = fence.expires.max(now + outlasting(time_left));
+        fence.expires = fence.expires.max(now + add_drift_margin(time_left));
         self.expires = self.expires.max(fence.expires);
         Ok(())
     }
@@ -139,7 +137,7 @@ impl Fences {
         is_superseded && rules.holds(Rule::RetryFencesEarlier)
     }
 
-    /// The time from which all fenced attempts are past their deadlines.
+    /// Returns the time from which all fenced attempts are past their deadlines.
     pub fn expires(&self) -> Time {
         self.expires
     }
@@ -154,7 +152,7 @@ pub struct Attempts {
 }
 
 impl Attempts {
-    /// The limit for an attempt in `epoch`. `deadline` is on the local clock.
+    /// Returns the limit for an attempt in `epoch`. `deadline` is on the local clock.
     pub fn limit(&self, owner: &PeerClock, epoch: Epoch, deadline: Time) -> StartLimit {
         StartLimit { deadline: owner.earliest(deadline), epoch, retries: self.retries }
     }

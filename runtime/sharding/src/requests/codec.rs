@@ -1,4 +1,4 @@
-//! What a shard remembers of its requests, as bytes.
+//! The binary encoding of a shard's request history.
 //!
 //! ```text
 //!  0     1         2               10
@@ -7,73 +7,72 @@
 //! +-----+---------+---------------+----------------------------------------------------------------
 //! ```
 //!
-//! Integers are little-endian; a *varint* has seven bits a byte, the lowest first, with the top bit set in
-//! all bytes but the last. Each says how far a number lies behind the one before, the first behind *known
-//! from*. The process that was silent for longest comes first. Places in the log are left out: what is
-//! written down is committed.
+//! Integers are little-endian. A *varint* stores seven bits per byte, least significant first, with the top
+//! bit set in every byte except the last. Each varint is the difference between a request number and the
+//! previous one, starting from *known from*. The least recently active process comes first. Log positions are
+//! omitted, because only committed requests are encoded.
 
 use std::collections::VecDeque;
 
-use super::memory::{Process, RequestMemory};
+use super::history::{ProcessHistory, RequestHistory};
 use crate::ids::Position;
 
 const MAGIC: u8 = b'Q';
 const VERSION: u8 = 1;
-/// The bytes of a process before its numbers.
+/// Size of a process's header, which precedes its request numbers.
 const PROCESS_BYTES: usize = 20;
 
-impl RequestMemory {
-    /// Writes it down.
+impl RequestHistory {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(10 + PROCESS_BYTES * self.processes.len() + 3 * self.known);
+        let mut out = Vec::with_capacity(10 + PROCESS_BYTES * self.processes.len() + 3 * self.stored);
         out.extend([MAGIC, VERSION]);
-        out.extend(self.lost_upto.to_le_bytes());
-        let mut processes: Vec<(&u64, &Process)> = self.processes.iter().collect();
-        processes.sort_by_key(|(_, process)| process.heard);
-        for (name, process) in processes {
-            out.extend(name.to_le_bytes());
+        out.extend(self.evicted_upto.to_le_bytes());
+        let mut processes: Vec<(&u64, &ProcessHistory)> = self.processes.iter().collect();
+        processes.sort_by_key(|(_, process)| process.last_active);
+        for (process_id, process) in processes {
+            out.extend(process_id.to_le_bytes());
             out.extend(process.known_from.to_le_bytes());
-            out.extend((process.carried_out.len() as u32).to_le_bytes());
-            let mut before = process.known_from;
-            for (number, _) in &process.carried_out {
-                put_varint(&mut out, number - before);
-                before = *number;
+            out.extend((process.executed.len() as u32).to_le_bytes());
+            let mut previous = process.known_from;
+            for (number, _) in &process.executed {
+                put_varint(&mut out, number - previous);
+                previous = *number;
             }
         }
         out
     }
 
-    /// Forgets requests until it takes at most this many bytes when written down, or has none left.
+    /// Evicts requests until the encoding takes at most `bytes_max` bytes, or no requests are left.
     pub fn shrink_to_bytes(&mut self, bytes_max: usize) {
-        self.shrink(self.known, |_| ());
-        while self.known > 0 && self.encode().len() > bytes_max {
-            self.shrink(self.known - 1, |_| ());
+        self.shrink(self.stored, |_| ());
+        while self.stored > 0 && self.encode().len() > bytes_max {
+            self.shrink(self.stored - 1, |_| ());
         }
     }
 
-    /// Reads it back; nothing, if it is not in this format.
-    pub fn decode(bytes: &[u8]) -> Option<RequestMemory> {
-        let mut from = bytes.strip_prefix(&[MAGIC, VERSION])?;
-        let mut memory = RequestMemory { lost_upto: take_u64(&mut from)?, ..RequestMemory::default() };
-        while !from.is_empty() {
-            let (name, known_from) = (take_u64(&mut from)?, take_u64(&mut from)?);
-            let (count, rest) = from.split_first_chunk()?;
-            from = rest;
+    /// Decodes a history. Returns `None` if the bytes are not in this format.
+    pub fn decode(bytes: &[u8]) -> Option<RequestHistory> {
+        let mut input = bytes.strip_prefix(&[MAGIC, VERSION])?;
+        let mut history = RequestHistory { evicted_upto: take_u64(&mut input)?, ..RequestHistory::default() };
+        while !input.is_empty() {
+            let (process_id, known_from) = (take_u64(&mut input)?, take_u64(&mut input)?);
+            let (count, rest) = input.split_first_chunk()?;
+            input = rest;
             let count = u32::from_le_bytes(*count) as usize;
-            if count > from.len() {
+            if count > input.len() {
                 return None;
             }
-            let (mut carried_out, mut number) = (VecDeque::with_capacity(count), known_from);
+            let (mut executed, mut number) = (VecDeque::with_capacity(count), known_from);
             for _ in 0..count {
-                number = number.checked_add(take_varint(&mut from)?)?;
-                carried_out.push_back((number, Position(0)));
+                number = number.checked_add(take_varint(&mut input)?)?;
+                executed.push_back((number, Position(0)));
             }
-            memory.count += 1;
-            memory.known += count;
-            let process = Process { known_from, carried_out, heard: memory.count };
-            memory.processes.insert(name, process);
+            history.count += 1;
+            history.stored += count;
+            let process = ProcessHistory { known_from, executed, last_active: history.count };
+            history.processes.insert(process_id, process);
         }
-        Some(memory)
+        Some(history)
     }
 }
 
@@ -85,11 +84,11 @@ fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-fn take_varint(from: &mut &[u8]) -> Option<u64> {
+fn take_varint(input: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..u64::BITS).step_by(7) {
-        let (byte, rest) = from.split_first()?;
-        *from = rest;
+        let (byte, rest) = input.split_first()?;
+        *input = rest;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Some(value);
@@ -98,9 +97,9 @@ fn take_varint(from: &mut &[u8]) -> Option<u64> {
     None
 }
 
-fn take_u64(from: &mut &[u8]) -> Option<u64> {
-    let (bytes, rest) = from.split_first_chunk()?;
-    *from = rest;
+fn take_u64(input: &mut &[u8]) -> Option<u64> {
+    let (bytes, rest) = input.split_first_chunk()?;
+    *input = rest;
     Some(u64::from_le_bytes(*bytes))
 }
 
@@ -109,17 +108,17 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::requests::{Past, RequestId};
+    use crate::requests::{RequestId, RequestStatus};
 
     #[test]
-    fn a_memory_is_pinned_byte_by_byte_and_reads_back() {
-        let mut memory = RequestMemory { lost_upto: 5, ..RequestMemory::default() };
+    fn encoding_is_stable_and_round_trips() {
+        let mut history = RequestHistory { evicted_upto: 5, ..RequestHistory::default() };
         let ids = [(9, 1000, 998), (2, 700, 700), (9, 1300, 999)];
         let ids = ids.map(|(process, number, oldest)| RequestId::new(process, number, oldest));
         for id in ids {
-            memory.take_down(id, Position(4), |_| ());
+            history.record(id, Position(4), |_| ());
         }
-        let bytes = memory.encode();
+        let bytes = history.encode();
         let expected = [
             &b"Q\x01\x05\0\0\0\0\0\0\0"[..],
             b"\x02\0\0\0\0\0\0\0\xbc\x02\0\0\0\0\0\0\x01\0\0\0\x00",
@@ -127,34 +126,34 @@ mod tests {
         ]
         .concat();
         assert_eq!(bytes, expected);
-        let read = RequestMemory::decode(&bytes).unwrap();
-        assert!(ids.iter().all(|id| read.past(*id) == Past::CarriedOut(Position(0))));
-        assert_eq!(read.past(RequestId::new(9, 996, 996)), Past::Forgotten);
-        assert_eq!(read.encode(), bytes);
+        let decoded = RequestHistory::decode(&bytes).unwrap();
+        assert!(ids.iter().all(|id| decoded.status(*id) == RequestStatus::Executed(Position(0))));
+        assert_eq!(decoded.status(RequestId::new(9, 996, 996)), RequestStatus::Forgotten);
+        assert_eq!(decoded.encode(), bytes);
         for cut in [0, 1, 2, 9, 11, 30, bytes.len() - 1] {
-            assert!(RequestMemory::decode(&bytes[..cut]).is_none(), "cut at {cut}");
+            assert!(RequestHistory::decode(&bytes[..cut]).is_none(), "cut at {cut}");
         }
     }
 
     #[test]
-    fn the_requests_of_a_busy_shard_take_little_room() {
-        let mut memory = RequestMemory::default();
+    fn busy_shard_encodes_compactly() {
+        let mut history = RequestHistory::default();
         let id = |number: u64| RequestId::new(1, 200 * number, 200);
-        let take_down = |memory: &mut RequestMemory, numbers: std::ops::Range<u64>| {
-            numbers.for_each(|number| assert!(memory.take_down(id(number), Position(number), |_| ())));
-            memory.shrink_to_bytes(48 << 10);
+        let record = |history: &mut RequestHistory, numbers: std::ops::Range<u64>| {
+            numbers.for_each(|number| assert!(history.record(id(number), Position(number), |_| ())));
+            history.shrink_to_bytes(48 << 10);
         };
-        take_down(&mut memory, 2..20_000);
-        assert_eq!(memory.past(id(1)), Past::New, "a slow call, four seconds later");
-        take_down(&mut memory, 20_000..60_000);
-        assert!(memory.encode().len() <= 48 << 10);
-        assert_eq!(memory.past(id(1)), Past::Forgotten);
+        record(&mut history, 2..20_000);
+        assert_eq!(history.status(id(1)), RequestStatus::New, "a slow call, four seconds later");
+        record(&mut history, 20_000..60_000);
+        assert!(history.encode().len() <= 48 << 10);
+        assert_eq!(history.status(id(1)), RequestStatus::Forgotten);
     }
 
     proptest! {
         #[test]
         fn garbage_never_panics(bytes: Vec<u8>) {
-            let _ = RequestMemory::decode(&[&[MAGIC, VERSION], &bytes[..]].concat());
+            let _ = RequestHistory::decode(&[&[MAGIC, VERSION], &bytes[..]].concat());
         }
     }
 }

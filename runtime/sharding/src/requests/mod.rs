@@ -1,23 +1,23 @@
-//! Which requests a shard has executed, so that none is executed twice however often it is sent.
+//! Deduplicates requests, so that a shard executes each at most once however often it is sent.
 //!
-//! The node that takes a call sends it again, under the same id, if it cannot tell what became of it. The
-//! shard's owner must then know whether it was executed (rule 26). Nobody can remember every request forever,
-//! so each id says which requests of its process are over. Those are forgotten, and all others are known,
-//! however many follow. If memory runs out anyway, the answer is that nobody knows, never that the request is
-//! new.
+//! If the node that accepted a call does not know its outcome, it resends the call with the same ID. The
+//! shard's owner must then know whether it was executed (rule 26). Requests cannot be remembered forever, so
+//! each ID also encodes which requests of its process have finished. Those are forgotten, and all others are
+//! remembered, however many follow. If memory runs out anyway, the outcome is reported as unknown. The
+//! request is never treated as new.
 //!
 //! In reading order:
-//! - [`id`]: what an id says.
-//! - [`open`]: hands ids out, on the node that takes calls.
-//! - [`memory`]: what a shard remembers; its bytes are in `codec`.
-//! - [`attempts`]: when a delayed attempt may still start.
+//! - [`id`]: the layout of a request ID.
+//! - [`open`]: allocates IDs on the node that accepts calls.
+//! - [`history`]: a shard's record of executed requests. `codec` serializes it.
+//! - [`attempts`]: decides whether a delayed attempt may still start.
 
 pub mod attempts;
 mod codec;
+pub mod history;
 pub mod id;
-pub mod memory;
 pub mod open;
 
+pub use history::{RequestHistory, RequestStatus};
 pub use id::RequestId;
-pub use memory::{Past, RequestMemory};
 pub use open::OpenRequests;

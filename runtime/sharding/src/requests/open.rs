@@ -1,10 +1,10 @@
-//! The requests of one process that are not over.
+//! The unfinished requests of one process.
 
 use std::collections::BTreeSet;
 
 use super::id::RequestId;
 
-/// Creates ids, and knows which of them are open.
+/// Allocates request IDs and tracks which are still open.
 #[derive(Clone, Debug)]
 pub struct OpenRequests {
     process: u64,
@@ -13,13 +13,13 @@ pub struct OpenRequests {
 }
 
 impl OpenRequests {
-    /// For a process with this random name.
+    /// Creates the tracker for a process with this random ID.
     pub fn new(process: u64) -> OpenRequests {
         OpenRequests { process, last: 0, open: BTreeSet::new() }
     }
 
-    /// Gives a request its id; it is open from here on. `now` is the time of the process's clock in
-    /// microseconds: time since 1970 at its start, and elapsed time after that.
+    /// Allocates an ID for a request, which is open from now on. `now` is the process's clock in
+    /// microseconds: the Unix time at its start, plus the time elapsed since.
     pub fn begin(&mut self, now: u64) -> RequestId {
         self.last = now.max(self.last + 1);
         self.open.insert(self.last);
@@ -27,7 +27,7 @@ impl OpenRequests {
         RequestId::new(self.process, self.last, oldest)
     }
 
-    /// The request is over: nobody will ask for it again, and delayed copies of it must not be executed.
+    /// Marks a request as finished. It will not be retried, and delayed copies of it must not be executed.
     pub fn end(&mut self, id: RequestId) {
         self.open.remove(&id.number());
     }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_differ_and_say_what_is_over() {
+    fn unique_ids_encode_finished_requests() {
         let mut open = OpenRequests::new(7);
         let first = open.begin(1000);
         let second = open.begin(1000);

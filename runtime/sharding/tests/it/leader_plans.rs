@@ -1,33 +1,33 @@
-//! What a leader plans when it is asked, what it carries out, and what it leaves alone.
+//! Tests for the leader's plans: previews, manual rebalancing, pausing and cooldowns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{Boot, DiskId, Epoch, NodeId, Replica, ShardId, Term};
-use shardloom_sharding::plan::{Member, PlanSettings, Reason, Standing, Zone};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Reason, Zone};
 use shardloom_sharding::protocol::control::ShardControl;
 use shardloom_sharding::protocol::leader::{
-    ClusterSettings, End, FlapRule, LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings, Levelling, Order,
-    PlanAsk, PlanRefusal, Preview, Supposed,
+    ClusterSettings, FlapRule, LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings, MoveOutcome,
+    PlanAssumption, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode,
 };
 use shardloom_sharding::protocol::messages::{FromLeader, ToLeader};
-use shardloom_sharding::protocol::node::Changed;
+use shardloom_sharding::protocol::node::ChangedShards;
 use shardloom_sharding::protocol::timing::{Time, Timing};
 
 const SHARDS: u32 = 24;
 const TERM: Term = Term(1);
-/// The settings that nobody has changed.
-const USUAL: ClusterSettings = ClusterSettings {
+/// The default settings.
+const DEFAULTS: ClusterSettings = ClusterSettings {
     replicas: 3,
     moves_in_flight: 2,
     replica_grace: None,
     threshold_percent: 10,
     cool_down: Duration::from_secs(300),
-    levelling: Levelling::On,
+    rebalancing: RebalancingMode::On,
     flaps: FlapRule::DEFAULT,
 };
-const PAUSED: ClusterSettings = ClusterSettings { levelling: Levelling::Paused, ..USUAL };
+const PAUSED: ClusterSettings = ClusterSettings { rebalancing: RebalancingMode::Paused, ..DEFAULTS };
 
 fn replica(node: u64) -> Replica {
     Replica { node: NodeId(node), disk: DiskId(node) }
@@ -38,27 +38,27 @@ fn leader_core() -> LeaderCore {
     LeaderCore::new(LeaderSettings { timing: Timing::DEFAULT, plan, moves_in_flight: 2 })
 }
 
-/// A leader, and a cluster in which all that it asks for happens at once.
-struct World {
+/// A leader in a cluster that executes all of its commands instantly.
+struct InstantCluster {
     core: LeaderCore,
     control: ShardControl,
     nodes: Vec<u64>,
     now: Time,
     epoch: u64,
-    /// How often each shard has been committed anew.
+    /// The number of commits of each shard.
     moved: BTreeMap<ShardId, u32>,
     /// The shards whose moves have started, in order.
     started: Vec<ShardId>,
 }
 
-impl World {
-    /// Nodes 1 to 4 hold and own everything evenly.
-    fn new(settings: ClusterSettings) -> World {
-        World::with_shards(SHARDS, settings)
+impl InstantCluster {
+    /// Creates a cluster in which nodes 1 to 4 share all replicas and ownership evenly.
+    fn new(settings: ClusterSettings) -> InstantCluster {
+        InstantCluster::with_shards(SHARDS, settings)
     }
 
-    fn with_shards(shards: u32, settings: ClusterSettings) -> World {
-        let mut world = World {
+    fn with_shards(shards: u32, settings: ClusterSettings) -> InstantCluster {
+        let mut cluster = InstantCluster {
             core: leader_core(),
             control: ShardControl::new(shards),
             nodes: Vec::new(),
@@ -67,38 +67,42 @@ impl World {
             moved: BTreeMap::new(),
             started: Vec::new(),
         };
-        world.members(&[1, 2, 3, 4]);
-        let elected = LeaderEvent::Elected { term: TERM, at: world.now };
-        world.step(elected);
-        world.step(LeaderEvent::Settings(settings));
-        world.settle();
+        cluster.set_members(&[1, 2, 3, 4]);
+        let elected = LeaderEvent::Elected { term: TERM, at: cluster.now };
+        cluster.step(elected);
+        cluster.step(LeaderEvent::Settings(settings));
+        cluster.settle();
         assert!(
-            world.control.committed().shards().all(|shard| world.control.committed().owner(shard).is_some())
+            cluster.control.committed().shards().all(|shard| cluster
+                .control
+                .committed()
+                .owner(shard)
+                .is_some())
         );
-        world.moved.clear();
-        world
+        cluster.moved.clear();
+        cluster
     }
 
-    fn members(&mut self, nodes: &[u64]) {
-        self.members_with(nodes, &[]);
+    fn set_members(&mut self, nodes: &[u64]) {
+        self.set_members_with(nodes, &[]);
     }
 
-    /// These are the members, some of them in another standing than the usual.
-    fn members_with(&mut self, nodes: &[u64], others: &[(u64, Standing)]) {
+    /// Sets the members. All are live, except as given in `overrides`.
+    fn set_members_with(&mut self, nodes: &[u64], overrides: &[(u64, MemberStatus)]) {
         self.nodes = nodes.to_vec();
-        let standing =
-            |node: u64| others.iter().find(|(other, _)| *other == node).map(|(_, standing)| *standing);
+        let status =
+            |node: u64| overrides.iter().find(|(other, _)| *other == node).map(|(_, status)| *status);
         let member = |node: &u64| Member {
             replica: replica(*node),
             capacity: 100,
             zone: Zone(0),
-            standing: standing(*node).unwrap_or(Standing::Live),
+            status: status(*node).unwrap_or(MemberStatus::Live),
         };
         let members = nodes.iter().map(member).collect();
         self.step(LeaderEvent::Members(members));
     }
 
-    fn weigh(&mut self, weight: impl Fn(u32) -> u32) {
+    fn set_weights(&mut self, weight: impl Fn(u32) -> u32) {
         let shards = self.control.committed().shard_count();
         self.step(LeaderEvent::Weights((0..shards).map(weight).collect()));
     }
@@ -109,25 +113,25 @@ impl World {
             let mut commands = Vec::new();
             self.core.step(self.now, &self.control, event, &mut commands);
             for command in commands {
-                self.obey(command, &mut events);
+                self.execute(command, &mut events);
             }
         }
     }
 
-    fn obey(&mut self, command: LeaderCommand, events: &mut Vec<LeaderEvent>) {
+    fn execute(&mut self, command: LeaderCommand, events: &mut Vec<LeaderEvent>) {
         match command {
             LeaderCommand::Send { to, message: FromLeader::Learn { shards } } => {
                 self.started.extend(shards.iter().map(|(at, _)| at.shard));
                 let shards = shards.into_iter().map(|(at, _)| at).collect();
-                events.push(LeaderEvent::Message { from: to, message: ToLeader::Learnt { shards } });
+                events.push(LeaderEvent::Message { from: to, message: ToLeader::CaughtUp { shards } });
             }
             LeaderCommand::Send { to, message: FromLeader::Hold { shards } } => {
                 events.push(LeaderEvent::Message { from: to, message: ToLeader::Held { shards } });
             }
-            LeaderCommand::Propose { ticket, changes } => {
+            LeaderCommand::Propose { write_id: ticket, changes } => {
                 self.commit(&changes);
-                events.push(LeaderEvent::Written { ticket });
-                events.push(LeaderEvent::Applied { changed: Changed::All });
+                events.push(LeaderEvent::Written { write_id: ticket });
+                events.push(LeaderEvent::Applied { changed: ChangedShards::All });
             }
             _ => {}
         }
@@ -141,8 +145,8 @@ impl World {
         shards.iter().for_each(|shard| *self.moved.entry(*shard).or_default() += 1);
     }
 
-    /// A quarter of a second in which all but these renew their leases.
-    fn turn(&mut self, dead: &[u64]) {
+    /// Advances time by a quarter of a second, in which all nodes except `dead` renew their leases.
+    fn advance(&mut self, dead: &[u64]) {
         self.now = self.now + Timing::DEFAULT.renew_every;
         for node in self.nodes.clone().into_iter().filter(|node| !dead.contains(node)) {
             let message = ToLeader::Renew { boot: Boot(1), disk: DiskId(node), number: self.now.0 };
@@ -151,29 +155,29 @@ impl World {
         self.step(LeaderEvent::Tick);
     }
 
-    /// So many turns that whatever is to move has moved.
+    /// Advances time until all moves have finished.
     fn settle(&mut self) {
-        (0..self.control.committed().shard_count() * 4).for_each(|_| self.turn(&[]));
+        (0..self.control.committed().shard_count() * 4).for_each(|_| self.advance(&[]));
     }
 
     fn wait(&mut self, span: Duration) {
         let end = self.now + span;
         while self.now < end {
-            self.turn(&[]);
+            self.advance(&[]);
         }
     }
 
-    fn preview(&mut self, ask: &PlanAsk) -> Preview {
-        self.core.preview(self.now, &self.control, ask).unwrap()
+    fn preview(&mut self, request: &PreviewRequest) -> PlanPreview {
+        self.core.preview(self.now, &self.control, request).unwrap()
     }
 
-    fn order(&mut self, order: Order) -> Result<u32, PlanRefusal> {
-        let ordered = self.core.order(self.now, &self.control, order)?;
+    fn rebalance(&mut self, order: RebalanceOrder) -> Result<u32, PlanRejection> {
+        let accepted = self.core.rebalance(self.now, &self.control, order)?;
         self.step(LeaderEvent::Tick);
-        Ok(ordered.moves)
+        Ok(accepted.moves)
     }
 
-    /// The owner and the replicas of each shard.
+    /// Returns the owner and replicas of each shard.
     fn map(&self) -> Vec<(NodeId, BTreeSet<NodeId>)> {
         let map = self.control.committed();
         let held = |shard| map.replicas(shard).map(|replica| replica.node).collect();
@@ -181,276 +185,312 @@ impl World {
     }
 }
 
-/// The map that a plan leads to.
-fn after(mut map: Vec<(NodeId, BTreeSet<NodeId>)>, plan: &Preview) -> Vec<(NodeId, BTreeSet<NodeId>)> {
-    for one in &plan.moves {
-        let (owner, held) = &mut map[one.shard.index()];
-        assert_eq!(one.from, Some(*owner));
-        *owner = one.to;
-        held.retain(|node| !one.loses.contains(node));
-        held.extend(one.gains.iter().copied());
+/// Returns the map that results from a plan.
+fn apply_plan(
+    mut map: Vec<(NodeId, BTreeSet<NodeId>)>,
+    plan: &PlanPreview,
+) -> Vec<(NodeId, BTreeSet<NodeId>)> {
+    for planned_move in &plan.moves {
+        let (owner, held) = &mut map[planned_move.shard.index()];
+        assert_eq!(planned_move.from, Some(*owner));
+        *owner = planned_move.to;
+        held.retain(|node| !planned_move.loses.contains(node));
+        held.extend(planned_move.gains.iter().copied());
     }
     map
 }
 
 #[test]
-fn what_is_ordered_is_just_what_was_told_and_asking_changes_nothing() {
-    let mut world = World::new(PAUSED);
-    world.members(&[1, 2, 3, 4, 5]);
-    world.settle();
-    assert_eq!(world.moved.len(), 0, "levelling is paused");
-    let before = world.map();
-    let plan = world.preview(&PlanAsk::default());
-    assert!(plan.moves.iter().any(|one| one.reason == Reason::Newcomer(NodeId(5))), "{:?}", plan.moves);
-    assert_eq!((plan.levelling, plan.supposes, plan.under_way), (Levelling::Paused, None, 0));
-    world.settle();
-    assert_eq!(world.preview(&PlanAsk::default()).id, plan.id, "the same map has the same plan");
-    assert_eq!(world.map(), before);
+fn executed_plan_matches_preview() {
+    let mut cluster = InstantCluster::new(PAUSED);
+    cluster.set_members(&[1, 2, 3, 4, 5]);
+    cluster.settle();
+    assert_eq!(cluster.moved.len(), 0, "levelling is paused");
+    let before = cluster.map();
+    let plan = cluster.preview(&PreviewRequest::default());
+    assert!(
+        plan.moves.iter().any(|planned_move| planned_move.reason == Reason::Newcomer(NodeId(5))),
+        "{:?}",
+        plan.moves
+    );
+    assert_eq!((plan.rebalancing, plan.assumption, plan.in_progress), (RebalancingMode::Paused, None, 0));
+    cluster.settle();
+    assert_eq!(cluster.preview(&PreviewRequest::default()).id, plan.id, "the same map has the same plan");
+    assert_eq!(cluster.map(), before);
 
-    assert_eq!(world.order(Order::Plan(plan.id)), Ok(plan.moves.len() as u32));
-    world.settle();
-    assert_eq!(world.map(), after(before, &plan));
-    assert!(world.moved.values().all(|moves| *moves == 1), "{:?}", world.moved);
-    let five = plan.nodes.iter().find(|outlook| outlook.node == NodeId(5)).unwrap();
+    assert_eq!(cluster.rebalance(RebalanceOrder::Plan(plan.id)), Ok(plan.moves.len() as u32));
+    cluster.settle();
+    assert_eq!(cluster.map(), apply_plan(before, &plan));
+    assert!(cluster.moved.values().all(|moves| *moves == 1), "{:?}", cluster.moved);
+    let five = plan.nodes.iter().find(|forecast| forecast.node == NodeId(5)).unwrap();
     assert!(five.before.held == 0 && (13..=15).contains(&five.after.held), "{five:?}");
-    assert!(world.preview(&PlanAsk::default()).moves.is_empty(), "the plan after a plan is empty");
+    assert!(cluster.preview(&PreviewRequest::default()).moves.is_empty(), "the plan after a plan is empty");
 }
 
 #[test]
-fn a_plan_for_another_map_or_of_another_leader_is_refused() {
-    let mut world = World::new(PAUSED);
-    world.members(&[1, 2, 3, 4, 5]);
-    let plan = world.preview(&PlanAsk::default());
-    // Somebody else moves a shard that the plan does not name, or does: the map is another.
+fn stale_or_unknown_plan_is_rejected() {
+    let mut cluster = InstantCluster::new(PAUSED);
+    cluster.set_members(&[1, 2, 3, 4, 5]);
+    let plan = cluster.preview(&PreviewRequest::default());
+    // Any other change to the map invalidates the plan, whether or not the plan lists that shard.
     let change = Change {
         shard: ShardId(3),
-        base: world.control.committed().epoch(ShardId(3)),
-        owner: world.control.committed().owner(ShardId(3)).unwrap(),
-        replicas: world.control.committed().replicas(ShardId(3)).collect(),
+        base: cluster.control.committed().epoch(ShardId(3)),
+        owner: cluster.control.committed().owner(ShardId(3)).unwrap(),
+        replicas: cluster.control.committed().replicas(ShardId(3)).collect(),
     };
-    world.commit(&[change]);
-    let before = world.map();
-    assert_eq!(world.order(Order::Plan(plan.id)), Err(PlanRefusal::MapChanged(plan.id)));
-    world.settle();
-    assert_eq!(world.map(), before);
+    cluster.commit(&[change]);
+    let before = cluster.map();
+    assert_eq!(cluster.rebalance(RebalanceOrder::Plan(plan.id)), Err(PlanRejection::MapChanged(plan.id)));
+    cluster.settle();
+    assert_eq!(cluster.map(), before);
 
-    let mut other = World::new(PAUSED);
-    assert_eq!(other.order(Order::Plan(plan.id)), Err(PlanRefusal::UnknownPlan(plan.id)));
-    let refused = leader_core().order(Time(1), &world.control, Order::Now);
-    assert_eq!(refused, Err(PlanRefusal::NotLeader));
+    let mut other = InstantCluster::new(PAUSED);
+    assert_eq!(other.rebalance(RebalanceOrder::Plan(plan.id)), Err(PlanRejection::UnknownPlan(plan.id)));
+    let rejected = leader_core().rebalance(Time(1), &cluster.control, RebalanceOrder::Now);
+    assert_eq!(rejected, Err(PlanRejection::NotLeader));
 }
 
 #[test]
-fn what_a_node_may_not_take_on_any_more_is_not_carried_out() {
-    for standing in [Standing::Draining, Standing::Quarantined] {
-        let mut world = World::new(PAUSED);
-        world.members(&[1, 2, 3, 4, 5]);
-        world.settle();
-        let plan = world.preview(&PlanAsk::default());
-        world.members_with(&[1, 2, 3, 4, 5], &[(5, standing)]);
-        assert_eq!(world.order(Order::Plan(plan.id)), Err(PlanRefusal::MapChanged(plan.id)), "{standing:?}");
+fn moves_to_ineligible_node_are_dropped() {
+    for status in [MemberStatus::Draining, MemberStatus::Quarantined] {
+        let mut cluster = InstantCluster::new(PAUSED);
+        cluster.set_members(&[1, 2, 3, 4, 5]);
+        cluster.settle();
+        let plan = cluster.preview(&PreviewRequest::default());
+        cluster.set_members_with(&[1, 2, 3, 4, 5], &[(5, status)]);
+        assert_eq!(
+            cluster.rebalance(RebalanceOrder::Plan(plan.id)),
+            Err(PlanRejection::MapChanged(plan.id)),
+            "{status:?}"
+        );
 
-        // It may, and the plan is taken; before the moves have begun, it may not.
-        world.members(&[1, 2, 3, 4, 5]);
-        assert_eq!(world.core.order(world.now, &world.control, Order::Plan(plan.id)).unwrap().id, plan.id);
-        world.members_with(&[1, 2, 3, 4, 5], &[(5, standing)]);
-        world.settle();
-        let taken = world
+        // The node is eligible when the plan is accepted, but becomes ineligible before the moves start.
+        cluster.set_members(&[1, 2, 3, 4, 5]);
+        assert_eq!(
+            cluster.core.rebalance(cluster.now, &cluster.control, RebalanceOrder::Plan(plan.id)).unwrap().id,
+            plan.id
+        );
+        cluster.set_members_with(&[1, 2, 3, 4, 5], &[(5, status)]);
+        cluster.settle();
+        let assigned = cluster
             .map()
             .iter()
             .filter(|(owner, held)| *owner == NodeId(5) || held.contains(&NodeId(5)))
             .count();
-        assert_eq!(taken, 0, "{standing:?}");
+        assert_eq!(assigned, 0, "{status:?}");
     }
 }
 
 #[test]
-fn what_is_supposed_is_planned_for_and_cannot_be_ordered() {
-    let mut world = World::new(USUAL);
-    let more = world.preview(&PlanAsk { with_nodes: 2, ..PlanAsk::default() });
-    let new: Vec<_> = more.nodes.iter().filter(|outlook| outlook.supposed.is_some()).collect();
-    assert_eq!(new.iter().map(|outlook| outlook.supposed).collect::<Vec<_>>(), [Some(1), Some(2)]);
+fn hypothetical_plan_cannot_be_executed() {
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    let more = cluster.preview(&PreviewRequest { with_nodes: 2, ..PreviewRequest::default() });
+    let new: Vec<_> = more.nodes.iter().filter(|forecast| forecast.simulated.is_some()).collect();
+    assert_eq!(new.iter().map(|forecast| forecast.simulated).collect::<Vec<_>>(), [Some(1), Some(2)]);
     assert!(
-        new.iter().all(|outlook| outlook.before.held == 0 && outlook.after.held >= SHARDS / 3),
+        new.iter().all(|forecast| forecast.before.held == 0 && forecast.after.held >= SHARDS / 3),
         "{new:?}"
     );
-    let fewer = world.preview(&PlanAsk { without: vec![NodeId(2)], ..PlanAsk::default() });
-    let mut of_two = fewer.moves.iter().filter(|one| one.loses.contains(&NodeId(2)));
-    assert!(of_two.all(|one| one.reason == Reason::NodeDrains(NodeId(2))), "{:?}", fewer.moves);
-    let two = fewer.nodes.iter().find(|outlook| outlook.node == NodeId(2)).unwrap();
+    let fewer = cluster.preview(&PreviewRequest { without: vec![NodeId(2)], ..PreviewRequest::default() });
+    let mut from_node_2 = fewer.moves.iter().filter(|planned_move| planned_move.loses.contains(&NodeId(2)));
+    assert!(
+        from_node_2.all(|planned_move| planned_move.reason == Reason::NodeDrains(NodeId(2))),
+        "{:?}",
+        fewer.moves
+    );
+    let two = fewer.nodes.iter().find(|forecast| forecast.node == NodeId(2)).unwrap();
     assert!(two.before.owned > 0 && two.after.held == 0, "{two:?}");
     let weights = (0..SHARDS).map(|shard| 1 + 50 * u32::from(shard < 4)).collect();
-    let weighed = world.preview(&PlanAsk { weights: Some(weights), ..PlanAsk::default() });
-    for (plan, supposed) in
-        [(more, Supposed::MoreNodes), (fewer, Supposed::FewerNodes), (weighed, Supposed::OtherWeights)]
-    {
-        let refused = Err(PlanRefusal::Supposes(plan.id, supposed));
-        assert_eq!(world.order(Order::Plan(plan.id)), refused);
+    let weighed = cluster.preview(&PreviewRequest { weights: Some(weights), ..PreviewRequest::default() });
+    for (plan, assumption) in [
+        (more, PlanAssumption::MoreNodes),
+        (fewer, PlanAssumption::FewerNodes),
+        (weighed, PlanAssumption::OtherWeights),
+    ] {
+        let rejected = Err(PlanRejection::Hypothetical(plan.id, assumption));
+        assert_eq!(cluster.rebalance(RebalanceOrder::Plan(plan.id)), rejected);
     }
-    world.settle();
-    assert_eq!(world.moved.len(), 0);
-    let mut refused = |ask: PlanAsk| world.core.preview(world.now, &world.control, &ask).unwrap_err();
+    cluster.settle();
+    assert_eq!(cluster.moved.len(), 0);
+    let mut rejected =
+        |request: PreviewRequest| cluster.core.preview(cluster.now, &cluster.control, &request).unwrap_err();
     let without = vec![NodeId(9)];
-    assert_eq!(refused(PlanAsk { without, ..PlanAsk::default() }), PlanRefusal::UnknownNode(NodeId(9)));
-    assert_eq!(refused(PlanAsk { with_nodes: 65, ..PlanAsk::default() }), PlanRefusal::TooManyNodes);
-    assert_eq!(refused(PlanAsk { weights: Some(vec![1]), ..PlanAsk::default() }), PlanRefusal::WrongWeights);
+    assert_eq!(
+        rejected(PreviewRequest { without, ..PreviewRequest::default() }),
+        PlanRejection::UnknownNode(NodeId(9))
+    );
+    assert_eq!(
+        rejected(PreviewRequest { with_nodes: 65, ..PreviewRequest::default() }),
+        PlanRejection::TooManyNodes
+    );
+    assert_eq!(
+        rejected(PreviewRequest { weights: Some(vec![1]), ..PreviewRequest::default() }),
+        PlanRejection::WrongWeights
+    );
 }
 
 #[test]
-fn while_levelling_is_paused_lost_owners_are_replaced_and_nothing_else_moves() {
-    let mut world = World::new(PAUSED);
-    world.members(&[1, 2, 3, 4, 5]);
-    let owned_by_3 = world.map().iter().filter(|(owner, _)| *owner == NodeId(3)).count();
-    (0..40).for_each(|_| world.turn(&[3]));
-    let map = world.map();
+fn paused_rebalancing_still_fails_over() {
+    let mut cluster = InstantCluster::new(PAUSED);
+    cluster.set_members(&[1, 2, 3, 4, 5]);
+    let owned_by_3 = cluster.map().iter().filter(|(owner, _)| *owner == NodeId(3)).count();
+    (0..40).for_each(|_| cluster.advance(&[3]));
+    let map = cluster.map();
     assert!(map.iter().all(|(owner, _)| *owner != NodeId(3)), "{map:?}");
-    assert_eq!(world.moved.len(), owned_by_3);
-    // It comes back, and owns nothing until levelling goes on.
-    world.settle();
-    assert_eq!(world.moved.len(), owned_by_3);
-    world.step(LeaderEvent::Settings(USUAL));
-    world.settle();
-    let map = world.map();
+    assert_eq!(cluster.moved.len(), owned_by_3);
+    // The node comes back, but owns nothing until rebalancing resumes.
+    cluster.settle();
+    assert_eq!(cluster.moved.len(), owned_by_3);
+    cluster.step(LeaderEvent::Settings(DEFAULTS));
+    cluster.settle();
+    let map = cluster.map();
     for node in [3, 5] {
         assert!(map.iter().any(|(owner, _)| *owner == NodeId(node)), "node {node} owns nothing: {map:?}");
     }
 }
 
 #[test]
-fn the_one_of_two_that_is_left_goes_on_alone_once_the_other_has_been_away_for_long() {
-    let mut world = World::new(USUAL);
-    world.members_with(&[1, 2, 3, 4], &[(3, Standing::Draining), (4, Standing::Draining)]);
-    world.settle();
-    world.members(&[1, 2]);
+fn two_replicas_shrink_after_timeout() {
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    cluster.set_members_with(&[1, 2, 3, 4], &[(3, MemberStatus::Draining), (4, MemberStatus::Draining)]);
+    cluster.settle();
+    cluster.set_members(&[1, 2]);
     let both = BTreeSet::from([NodeId(1), NodeId(2)]);
-    assert!(world.map().iter().all(|(_, held)| *held == both), "{:?}", world.map());
+    assert!(cluster.map().iter().all(|(_, held)| *held == both), "{:?}", cluster.map());
 
-    let away = world.now;
-    while world.now.since(away) < Timing::DEFAULT.shrink_after {
-        assert!(world.map().iter().all(|(_, held)| *held == both), "a restart moves no data");
-        world.turn(&[2]);
+    let down_since = cluster.now;
+    while cluster.now.since(down_since) < Timing::DEFAULT.shrink_after {
+        assert!(cluster.map().iter().all(|(_, held)| *held == both), "a restart moves no data");
+        cluster.advance(&[2]);
     }
-    (0..40).for_each(|_| world.turn(&[2]));
+    (0..40).for_each(|_| cluster.advance(&[2]));
     let alone = (NodeId(1), BTreeSet::from([NodeId(1)]));
-    assert!(world.map().iter().all(|shard| *shard == alone), "{:?}", world.map());
-    world.settle();
-    assert!(world.map().iter().all(|(_, held)| *held == both), "{:?}", world.map());
+    assert!(cluster.map().iter().all(|shard| *shard == alone), "{:?}", cluster.map());
+    cluster.settle();
+    assert!(cluster.map().iter().all(|(_, held)| *held == both), "{:?}", cluster.map());
 }
 
 #[test]
-fn a_shard_that_was_moved_to_level_the_load_rests_and_what_is_ordered_now_moves_all_the_same() {
-    let mut world = World::new(USUAL);
-    let owner = |world: &World, shard: u32| world.control.committed().owner(ShardId(shard)).unwrap();
-    let first = owner(&world, 0);
-    let mates: Vec<u32> = (0..SHARDS).filter(|shard| owner(&world, *shard) == first).collect();
-    world.weigh(|shard| 1 + 100 * u32::from(mates.contains(&shard)));
-    world.settle();
-    let once: BTreeSet<ShardId> = world.moved.keys().copied().collect();
-    assert!(once.len() > 2 && world.moved.values().all(|moves| *moves == 1), "{:?}", world.moved);
+fn manual_rebalance_ignores_cooldown() {
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    let owner =
+        |cluster: &InstantCluster, shard: u32| cluster.control.committed().owner(ShardId(shard)).unwrap();
+    let first = owner(&cluster, 0);
+    let colocated: Vec<u32> = (0..SHARDS).filter(|shard| owner(&cluster, *shard) == first).collect();
+    cluster.set_weights(|shard| 1 + 100 * u32::from(colocated.contains(&shard)));
+    cluster.settle();
+    let moved_first: BTreeSet<ShardId> = cluster.moved.keys().copied().collect();
+    assert!(moved_first.len() > 2 && cluster.moved.values().all(|moves| *moves == 1), "{:?}", cluster.moved);
 
-    // Other shards are heavy now: only those move that have not just moved.
-    world.weigh(|shard| 1 + 100 * u32::from(once.contains(&ShardId(shard))));
-    let resting = world.preview(&PlanAsk::default());
-    assert!(resting.resting > 0 && resting.moves.iter().all(|one| !once.contains(&one.shard)), "{resting:?}");
-    world.settle();
-    assert!(once.iter().all(|shard| world.moved[shard] == 1), "{:?}", world.moved);
-    let mut hurried = World {
+    // Other shards are heavy now, but only shards that have not just moved may move.
+    cluster.set_weights(|shard| 1 + 100 * u32::from(moved_first.contains(&ShardId(shard))));
+    let plan = cluster.preview(&PreviewRequest::default());
+    assert!(
+        plan.cooling_down > 0
+            && plan.moves.iter().all(|planned_move| !moved_first.contains(&planned_move.shard)),
+        "{plan:?}"
+    );
+    cluster.settle();
+    assert!(moved_first.iter().all(|shard| cluster.moved[shard] == 1), "{:?}", cluster.moved);
+    let mut forced = InstantCluster {
         moved: BTreeMap::new(),
         started: Vec::new(),
-        core: world.core.clone(),
-        control: world.control.clone(),
-        nodes: world.nodes.clone(),
-        ..world
+        core: cluster.core.clone(),
+        control: cluster.control.clone(),
+        nodes: cluster.nodes.clone(),
+        ..cluster
     };
-    assert!(hurried.order(Order::Now).unwrap() > 0);
-    hurried.settle();
-    assert!(hurried.moved.keys().any(|shard| once.contains(shard)), "{:?}", hurried.moved);
+    assert!(forced.rebalance(RebalanceOrder::Now).unwrap() > 0);
+    forced.settle();
+    assert!(forced.moved.keys().any(|shard| moved_first.contains(shard)), "{:?}", forced.moved);
 
-    world.moved.clear();
-    world.wait(Duration::from_secs(300));
-    assert!(world.moved.keys().any(|shard| once.contains(shard)), "{:?}", world.moved);
+    cluster.moved.clear();
+    cluster.wait(Duration::from_secs(300));
+    assert!(cluster.moved.keys().any(|shard| moved_first.contains(shard)), "{:?}", cluster.moved);
 }
 
 #[test]
-fn levelling_goes_on_to_half_of_the_threshold_so_that_a_small_drift_calls_for_none() {
-    let mut world = World::with_shards(240, USUAL);
-    let heavy: Vec<bool> = world.map().iter().map(|(owner, _)| *owner == NodeId(1)).collect();
+fn hysteresis_absorbs_small_drift() {
+    let mut cluster = InstantCluster::with_shards(240, DEFAULTS);
+    let heavy: Vec<bool> = cluster.map().iter().map(|(owner, _)| *owner == NodeId(1)).collect();
     let weight = |shard: usize| if heavy[shard] { 1_600 } else { 1_000 };
     // Node 1 owns 1.4 times its share.
-    world.weigh(|shard| weight(shard as usize));
-    world.settle();
-    assert!(!world.moved.is_empty());
-    let map = world.map();
-    let of_node = |node: u64| (0..240).filter(|shard| map[*shard].0 == NodeId(node)).collect::<Vec<usize>>();
+    cluster.set_weights(|shard| weight(shard as usize));
+    cluster.settle();
+    assert!(!cluster.moved.is_empty());
+    let map = cluster.map();
+    let owned_by = |node: u64| (0..240).filter(|shard| map[*shard].0 == NodeId(node)).collect::<Vec<usize>>();
     let all: u32 = (0..240).map(weight).sum();
     for node in 1..=4 {
-        let of_share = f64::from(of_node(node).into_iter().map(weight).sum::<u32>()) * 4.0 / f64::from(all);
-        assert!((0.95..=1.05).contains(&of_share), "node {node} owns {of_share} of its share");
+        let share_ratio =
+            f64::from(owned_by(node).into_iter().map(weight).sum::<u32>()) * 4.0 / f64::from(all);
+        assert!((0.95..=1.05).contains(&share_ratio), "node {node} owns {share_ratio} of its share");
     }
 
-    // Nothing rests any more; and all that node 2 owns weighs 5 % more.
-    world.moved.clear();
-    world.wait(Duration::from_secs(300));
-    let more = of_node(2);
-    world.weigh(|shard| {
+    // All cooldowns expire, and then every shard owned by node 2 gets 5% heavier.
+    cluster.moved.clear();
+    cluster.wait(Duration::from_secs(300));
+    let heavier = owned_by(2);
+    cluster.set_weights(|shard| {
         let weight = weight(shard as usize);
-        if more.contains(&(shard as usize)) { weight * 21 / 20 } else { weight }
+        if heavier.contains(&(shard as usize)) { weight * 21 / 20 } else { weight }
     });
-    world.settle();
-    assert_eq!(world.moved.len(), 0);
+    cluster.settle();
+    assert_eq!(cluster.moved.len(), 0);
 }
 
 #[test]
-fn a_node_that_comes_gets_its_share_at_once_whatever_rests() {
-    let mut world = World::new(USUAL);
-    world.members(&[1, 2, 3, 4, 5]);
-    world.settle();
-    world.members(&[1, 2, 3, 4, 5, 6]);
-    world.settle();
-    let held = world.map().iter().filter(|(_, held)| held.contains(&NodeId(6))).count();
+fn new_node_bypasses_cooldown() {
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    cluster.set_members(&[1, 2, 3, 4, 5]);
+    cluster.settle();
+    cluster.set_members(&[1, 2, 3, 4, 5, 6]);
+    cluster.settle();
+    let held = cluster.map().iter().filter(|(_, held)| held.contains(&NodeId(6))).count();
     assert!(held >= SHARDS as usize * 3 / 6 - 1, "node 6 holds {held} replicas");
 }
 
 #[test]
-fn shards_of_a_dead_owner_are_counted_as_moved_for_that_reason() {
-    let mut world = World::new(USUAL);
-    let owned = |world: &World| {
-        let map = world.control.committed();
+fn failover_is_counted_as_node_lost() {
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    let owned = |cluster: &InstantCluster| {
+        let map = cluster.control.committed();
         map.shards().filter(|shard| map.owner(*shard) == Some(NodeId(1))).count() as u64
     };
-    let before = owned(&world);
+    let before = owned(&cluster);
     assert!(before > 0);
-    (0..16).for_each(|_| world.turn(&[1]));
-    assert_eq!(owned(&world), 0);
-    let (term, tally) = world.core.tally().unwrap();
-    assert_eq!((term, tally.of(End::Done, "node-lost")), (TERM, before));
+    (0..16).for_each(|_| cluster.advance(&[1]));
+    assert_eq!(owned(&cluster), 0);
+    let (term, counters) = cluster.core.move_counters().unwrap();
+    assert_eq!((term, counters.get(MoveOutcome::Done, "node-lost")), (TERM, before));
 }
 
 #[test]
 fn new_nodes_replace_missing_replicas_first() {
     for dead in 1..=4 {
-        let mut world = World::new(ClusterSettings { moves_in_flight: 1, ..USUAL });
-        (0..100).for_each(|_| world.turn(&[dead]));
-        let map = world.control.committed();
+        let mut cluster = InstantCluster::new(ClusterSettings { moves_in_flight: 1, ..DEFAULTS });
+        (0..100).for_each(|_| cluster.advance(&[dead]));
+        let map = cluster.control.committed();
         let degraded: BTreeSet<ShardId> =
             map.shards().filter(|shard| map.replicas(*shard).any(|held| held == replica(dead))).collect();
         assert!(!degraded.is_empty(), "without a replacement, the node keeps its replicas");
 
-        world.started.clear();
-        world.members(&[1, 2, 3, 4, 5, 6, 7, 8]);
-        (0..100).for_each(|_| world.turn(&[dead]));
-        assert_eq!(world.control.committed().held(NodeId(dead)), 0);
-        assert!(world.map().iter().all(|(_, replicas)| replicas.len() == 3));
-        assert!(degraded.contains(&world.started[0]), "{:?} of {degraded:?}", world.started);
+        cluster.started.clear();
+        cluster.set_members(&[1, 2, 3, 4, 5, 6, 7, 8]);
+        (0..100).for_each(|_| cluster.advance(&[dead]));
+        assert_eq!(cluster.control.committed().held(NodeId(dead)), 0);
+        assert!(cluster.map().iter().all(|(_, replicas)| replicas.len() == 3));
+        assert!(degraded.contains(&cluster.started[0]), "{:?} of {degraded:?}", cluster.started);
     }
 }
 
 #[test]
 fn earlier_join_does_not_shorten_replica_grace() {
-    let mut world = World::new(USUAL);
-    world.members(&[1, 2, 3, 4, 5]);
-    world.settle();
-    let held = world.control.committed().held(NodeId(4));
-    (0..100).for_each(|_| world.turn(&[4]));
-    assert_eq!(world.control.committed().held(NodeId(4)), held);
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    cluster.set_members(&[1, 2, 3, 4, 5]);
+    cluster.settle();
+    let held = cluster.control.committed().held(NodeId(4));
+    (0..100).for_each(|_| cluster.advance(&[4]));
+    assert_eq!(cluster.control.committed().held(NodeId(4)), held);
 }

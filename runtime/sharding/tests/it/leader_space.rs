@@ -1,11 +1,11 @@
-//! What a leader does about nodes whose disks are full.
+//! Tests for the leader's handling of nodes with full disks.
 
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{Boot, DiskId, Epoch, NodeId, Replica, ShardId, Term};
-use shardloom_sharding::plan::{Member, PlanSettings, Standing, Zone};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone};
 use shardloom_sharding::protocol::control::ShardControl;
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings};
-use shardloom_sharding::protocol::messages::{FromLeader, Space, ToLeader};
+use shardloom_sharding::protocol::messages::{DiskState, FromLeader, ToLeader};
 use shardloom_sharding::protocol::timing::{Time, Timing};
 
 const SHARDS: u32 = 6;
@@ -16,27 +16,26 @@ fn replica(node: u64) -> Replica {
     Replica { node: NodeId(node), disk: DiskId(node) }
 }
 
-/// The members, of which these are in quarantine.
+/// Returns the members, with the given nodes in quarantine.
 pub(crate) fn members(quarantined: &[u64]) -> Vec<Member> {
-    let standing = |node| match quarantined.contains(&node) {
-        true => Standing::Quarantined,
-        false => Standing::Live,
+    let status = |node| match quarantined.contains(&node) {
+        true => MemberStatus::Quarantined,
+        false => MemberStatus::Live,
     };
-    let member =
-        |node| Member { replica: replica(node), capacity: 1, zone: Zone(0), standing: standing(node) };
+    let member = |node| Member { replica: replica(node), capacity: 1, zone: Zone(0), status: status(node) };
     NODES.map(member).to_vec()
 }
 
-/// A leader over shards that three nodes hold and share evenly, and its time.
-pub(crate) struct World {
+/// A leader and its clock, with shards spread evenly over three nodes.
+pub(crate) struct TestLeader {
     pub(crate) core: LeaderCore,
     control: ShardControl,
     now: Time,
     renewals: u64,
 }
 
-impl World {
-    pub(crate) fn new() -> World {
+impl TestLeader {
+    pub(crate) fn new() -> TestLeader {
         let mut control = ShardControl::new(SHARDS);
         let owner = |shard: u32| NODES[shard as usize % NODES.len()];
         let changes: Vec<Change> = (0..SHARDS)
@@ -52,14 +51,14 @@ impl World {
         control.apply_commit(TERM, TERM, Epoch(5), &shards);
         let plan = PlanSettings { replicas: 3, threshold_percent: 10, moves_max: None };
         let settings = LeaderSettings { timing: Timing::DEFAULT, plan, moves_in_flight: 64 };
-        let mut world =
-            World { core: LeaderCore::new(settings), control, now: Time(1_000_000_000), renewals: 0 };
+        let mut leader =
+            TestLeader { core: LeaderCore::new(settings), control, now: Time(1_000_000_000), renewals: 0 };
         let members = members(&[]);
-        let elected = LeaderEvent::Elected { term: TERM, at: world.now };
-        assert_eq!(asked_to_learn(&world.step(LeaderEvent::Members(members))), []);
-        assert_eq!(asked_to_learn(&world.step(elected)), []);
-        assert_eq!(asked_to_learn(&world.renew(&NODES)), [], "all is level");
-        world
+        let elected = LeaderEvent::Elected { term: TERM, at: leader.now };
+        assert_eq!(learn_requests(&leader.step(LeaderEvent::Members(members))), []);
+        assert_eq!(learn_requests(&leader.step(elected)), []);
+        assert_eq!(learn_requests(&leader.renew(&NODES)), [], "all is level");
+        leader
     }
 
     pub(crate) fn step(&mut self, event: LeaderEvent) -> Vec<LeaderCommand> {
@@ -68,7 +67,7 @@ impl World {
         commands
     }
 
-    pub(crate) fn hear(&mut self, node: u64, message: ToLeader) -> Vec<LeaderCommand> {
+    pub(crate) fn receive(&mut self, node: u64, message: ToLeader) -> Vec<LeaderCommand> {
         self.step(LeaderEvent::Message { from: NodeId(node), message })
     }
 
@@ -83,30 +82,30 @@ impl World {
         commands
     }
 
-    /// One node renews in this boot.
+    /// Renews one node's lease in the given boot.
     pub(crate) fn renew_in(&mut self, node: u64, boot: Boot) -> Vec<LeaderCommand> {
-        self.hear(node, ToLeader::Renew { boot, disk: DiskId(node), number: self.renewals })
+        self.receive(node, ToLeader::Renew { boot, disk: DiskId(node), number: self.renewals })
     }
 
-    fn say(&mut self, node: u64, number: u64, space: Space) -> Vec<LeaderCommand> {
-        let mut commands = self.hear(node, ToLeader::Space { boot: Boot(1), number, space });
+    fn report_space(&mut self, node: u64, number: u64, space: DiskState) -> Vec<LeaderCommand> {
+        let mut commands = self.receive(node, ToLeader::Space { boot: Boot(1), number, space });
         commands.extend(self.step(LeaderEvent::Tick));
         commands
     }
 }
 
-/// The shards that owners are asked to hand over, with those who are to have them.
-pub(crate) fn asked_to_learn(commands: &[LeaderCommand]) -> Vec<(NodeId, ShardId, NodeId)> {
-    let mut asked = Vec::new();
+/// Returns the requested handovers as (current owner, shard, future owner).
+pub(crate) fn learn_requests(commands: &[LeaderCommand]) -> Vec<(NodeId, ShardId, NodeId)> {
+    let mut requests = Vec::new();
     for command in commands {
         if let LeaderCommand::Send { to, message: FromLeader::Learn { shards } } = command {
-            asked.extend(shards.iter().map(|(at, learners)| (*to, at.shard, learners.owner)));
+            requests.extend(shards.iter().map(|(at, learners)| (*to, at.shard, learners.owner)));
         }
     }
-    asked
+    requests
 }
 
-/// The owners that are proposed at once.
+/// Returns the owners that are proposed immediately.
 pub(crate) fn proposed(commands: &[LeaderCommand]) -> Vec<(ShardId, NodeId)> {
     let changes = commands.iter().filter_map(|command| match command {
         LeaderCommand::Propose { changes, .. } => Some(changes),
@@ -116,40 +115,40 @@ pub(crate) fn proposed(commands: &[LeaderCommand]) -> Vec<(ShardId, NodeId)> {
 }
 
 #[test]
-fn full_node_is_asked_to_hand_over_all_that_it_owns() {
-    let mut world = World::new();
-    let asked = asked_to_learn(&world.say(1, 1, Space::Full));
-    assert_eq!(asked.iter().map(|(_, shard, _)| shard.0).collect::<Vec<_>>(), [0, 3], "{asked:?}");
-    assert!(asked.iter().all(|(from, _, to)| *from == NodeId(1) && *to != NodeId(1)), "{asked:?}");
-    assert!(world.core.is_full(NodeId(1)) && !world.core.is_full(NodeId(2)));
+fn full_node_hands_over_all_shards() {
+    let mut leader = TestLeader::new();
+    let requests = learn_requests(&leader.report_space(1, 1, DiskState::Full));
+    assert_eq!(requests.iter().map(|(_, shard, _)| shard.0).collect::<Vec<_>>(), [0, 3], "{requests:?}");
+    assert!(requests.iter().all(|(from, _, to)| *from == NodeId(1) && *to != NodeId(1)), "{requests:?}");
+    assert!(leader.core.is_full(NodeId(1)) && !leader.core.is_full(NodeId(2)));
 }
 
 #[test]
-fn word_that_comes_late_does_not_count() {
-    let mut world = World::new();
-    world.say(1, 9, Space::Ample);
-    assert_eq!(asked_to_learn(&world.say(1, 8, Space::Full)), []);
-    assert!(!world.core.is_full(NodeId(1)));
-    // A new boot has said nothing yet.
-    world.say(1, 10, Space::Full);
-    world.hear(1, ToLeader::Renew { boot: Boot(2), disk: DiskId(1), number: 1 });
-    assert!(!world.core.is_full(NodeId(1)));
+fn stale_space_report_is_ignored() {
+    let mut leader = TestLeader::new();
+    leader.report_space(1, 9, DiskState::Available);
+    assert_eq!(learn_requests(&leader.report_space(1, 8, DiskState::Full)), []);
+    assert!(!leader.core.is_full(NodeId(1)));
+    // A new boot has not reported its disk space yet.
+    leader.report_space(1, 10, DiskState::Full);
+    leader.receive(1, ToLeader::Renew { boot: Boot(2), disk: DiskId(1), number: 1 });
+    assert!(!leader.core.is_full(NodeId(1)));
 }
 
 #[test]
-fn shards_of_a_dead_owner_go_to_a_full_node_only_if_no_other_has_them() {
-    for (full, heirs) in [(&[2][..], &[3][..]), (&[2, 3], &[2, 3])] {
-        let mut world = World::new();
+fn full_node_is_last_failover_choice() {
+    for (full, successors) in [(&[2][..], &[3][..]), (&[2, 3], &[2, 3])] {
+        let mut leader = TestLeader::new();
         for node in full {
-            world.say(*node, 1, Space::Full);
+            leader.report_space(*node, 1, DiskState::Full);
         }
         let mut changes = Vec::new();
         for _ in 0..8 {
-            changes.extend(proposed(&world.renew(&[2, 3])));
+            changes.extend(proposed(&leader.renew(&[2, 3])));
         }
-        let of_the_dead: Vec<NodeId> =
+        let new_owners: Vec<NodeId> =
             changes.iter().filter(|(shard, _)| shard.0 % 3 == 0).map(|(_, owner)| *owner).collect();
-        assert_eq!(of_the_dead.len(), 2, "{full:?} {changes:?}");
-        assert!(of_the_dead.iter().all(|owner| heirs.contains(&owner.0)), "{full:?} {changes:?}");
+        assert_eq!(new_owners.len(), 2, "{full:?} {changes:?}");
+        assert!(new_owners.iter().all(|owner| successors.contains(&owner.0)), "{full:?} {changes:?}");
     }
 }

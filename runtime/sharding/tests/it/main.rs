@@ -1,4 +1,4 @@
-//! The pure core from outside.
+//! Integration tests for the sharding crate's public API.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says so at once")]
 
@@ -7,9 +7,9 @@ mod leader_quarantine;
 mod leader_space;
 mod map_bytes;
 mod map_codec;
-mod map_kept_out;
+mod map_ineligible;
 mod map_keys;
 mod map_plan;
 mod map_route;
 mod map_table;
-mod map_world;
+mod planner_fixture;

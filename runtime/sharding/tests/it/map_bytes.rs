@@ -1,4 +1,5 @@
-//! Bytes that are no map: damaged, cut, forged, foreign. And the bytes that must be read for ever.
+//! Tests that the map codec rejects corrupted, truncated, forged and foreign bytes, and that the golden files
+//! stay readable.
 
 use proptest::prelude::*;
 use shardloom_sharding::change::Change;
@@ -13,7 +14,8 @@ fn replica(number: u64) -> Replica {
     Replica { node: NodeId(0x0101_0101_0101_0101 * number), disk: DiskId(0xd15c_0000_0000_0000 + number) }
 }
 
-/// One of each kind of row: unset, one replica, three, three without an owner, five; two disks of one node.
+/// Returns a map with one row of each kind: unset, one replica, three, three without an owner, and five. One
+/// node has two disks.
 fn map() -> ShardMap {
     let mut map = ShardMap::new(6);
     let owner = |number| Some(replica(number).node);
@@ -42,32 +44,32 @@ fn changes() -> Vec<Change> {
 }
 
 #[test]
-fn maps_of_the_first_format_are_read_for_ever() {
+fn version_1_stays_readable() {
     assert_eq!(decode_map(MAP).unwrap(), map());
     assert_eq!(decode_changes(CHANGES).unwrap(), changes());
 }
 
 #[test]
-fn maps_are_written_in_the_first_format() {
+fn encoding_matches_version_1() {
     assert_eq!(encode_map(&map()), MAP);
     assert_eq!(encode_changes(&changes()).unwrap(), CHANGES);
 }
 
 #[test]
-fn a_newer_format_is_refused_by_its_number() {
+fn newer_version_is_rejected() {
     let mut newer = MAP.to_vec();
     newer[4] = 2;
     assert_eq!(decode_map(&newer), Err(CodecError::Version { version: 2 }));
 }
 
 #[test]
-fn a_map_is_not_a_list_of_changes() {
+fn magic_distinguishes_map_from_changes() {
     assert_eq!(decode_changes(MAP), Err(CodecError::Magic));
     assert_eq!(decode_map(CHANGES), Err(CodecError::Magic));
 }
 
 #[test]
-fn every_flipped_bit_is_noticed() {
+fn every_bit_flip_is_detected() {
     for bit in 0..MAP.len() * 8 {
         let mut damaged = MAP.to_vec();
         damaged[bit / 8] ^= 1 << (bit % 8);
@@ -81,7 +83,7 @@ fn every_flipped_bit_is_noticed() {
 }
 
 #[test]
-fn every_missing_or_added_byte_is_noticed() {
+fn wrong_length_is_detected() {
     for length in 0..MAP.len() {
         assert!(decode_map(&MAP[..length]).is_err(), "{length} bytes");
     }
@@ -91,7 +93,7 @@ fn every_missing_or_added_byte_is_noticed() {
     assert!(decode_map(&[MAP, &[0]].concat()).is_err());
 }
 
-/// The bytes with a checksum that matches them, as somebody who means harm would send them.
+/// Replaces the checksum with one that matches the bytes, as an attacker would.
 fn forged(mut bytes: Vec<u8>) -> Vec<u8> {
     let covered = bytes.len().saturating_sub(4);
     bytes.truncate(covered);
@@ -100,7 +102,7 @@ fn forged(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// The checksum once more, by its definition, so that a change of the library's would be seen.
+/// An independent CRC-32 implementation, so that a change in the library would be noticed.
 fn crc32(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0u32, |crc, byte| {
         (0..8).fold(
@@ -110,16 +112,16 @@ fn crc32(bytes: &[u8]) -> u32 {
     })
 }
 
-/// What is read from forged bytes need not be what was written, but it must be a map that could have been.
+/// Checks that forged bytes, if they decode at all, yield a valid map. It need not equal the original.
 fn check_forged(bytes: &[u8]) {
     if let Ok(map) = decode_map(bytes) {
-        let mut again = ShardMap::new(map.shard_count());
+        let mut rebuilt = ShardMap::new(map.shard_count());
         for shard in map.shards() {
             let replicas: Vec<Replica> = map.replicas(shard).collect();
-            again.assign(shard, map.epoch(shard), map.owner(shard), &replicas).unwrap();
+            rebuilt.assign(shard, map.epoch(shard), map.owner(shard), &replicas).unwrap();
         }
-        assert_eq!(again, map);
-        assert_eq!(again.holders(), map.holders());
+        assert_eq!(rebuilt, map);
+        assert_eq!(rebuilt.holders(), map.holders());
     }
     if let Ok(changes) = decode_changes(bytes) {
         assert_eq!(decode_changes(&encode_changes(&changes).unwrap()).unwrap(), changes);
@@ -136,7 +138,7 @@ proptest! {
     }
 
     #[test]
-    fn several_damaged_bytes_are_an_error(damage in prop::collection::vec((any::<usize>(), 1..=255u8), 1..6)) {
+    fn corrupted_bytes_are_rejected(damage in prop::collection::vec((any::<usize>(), 1..=255u8), 1..6)) {
         let mut bytes = MAP.to_vec();
         for (at, flips) in &damage {
             bytes[at % MAP.len()] ^= flips;
@@ -146,7 +148,7 @@ proptest! {
     }
 
     #[test]
-    fn forged_bytes_are_an_error_or_a_map_that_can_be(
+    fn forged_bytes_fail_or_stay_valid(
         damage in prop::collection::vec((any::<usize>(), 1..=255u8), 1..6),
         cut in 0..40usize,
     ) {
@@ -162,7 +164,7 @@ proptest! {
     }
 
     #[test]
-    fn forged_garbage_is_an_error_or_a_map_that_can_be(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn forged_garbage_fails_or_is_valid(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         for head in [b"SLmp\x01", b"SLch\x01"] {
             check_forged(&forged([&head[..], &bytes, &[0; 4]].concat()));
         }
@@ -170,11 +172,11 @@ proptest! {
 }
 
 #[test]
-fn a_few_bytes_cannot_ask_for_much_memory() {
-    // A count of 2^63 shards, of replicas, of changes.
-    let most = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
+fn huge_counts_do_not_allocate() {
+    // A count of 2^63 shards, replicas or changes.
+    let huge_count = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
     for (head, body) in [(b"SLmp\x01", &[][..]), (b"SLmp\x01", &[4][..]), (b"SLch\x01", &[][..])] {
-        let bytes = forged([&head[..], body, &most, &[0; 12]].concat());
+        let bytes = forged([&head[..], body, &huge_count, &[0; 12]].concat());
         assert!(decode_map(&bytes).is_err());
         assert!(decode_changes(&bytes).is_err());
     }

@@ -1,4 +1,4 @@
-//! The map and the changes as bytes: what comes back, what is refused, what must never change.
+//! Tests that the encoding of maps and changes round-trips and is canonical.
 
 use proptest::prelude::*;
 use shardloom_sharding::change::Change;
@@ -6,7 +6,8 @@ use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica, ShardId};
 use shardloom_sharding::map::{REPLICAS_MAX, ShardMap};
 use shardloom_sharding::map_codec::{decode_changes, decode_map, encode_changes, encode_map};
 
-/// A replica out of few nodes and fewer disks, so that several disks of one node meet in one map.
+/// Picks a replica from a few nodes and even fewer disks, so that one map can contain several disks of one
+/// node.
 fn replica(seed: u8) -> Replica {
     let node = u64::from(seed % 20).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     Replica { node: NodeId(node), disk: DiskId(u64::from(seed / 200)) }
@@ -38,7 +39,7 @@ prop_compose! {
     }
 }
 
-fn map_of(rows: &[(Epoch, Option<NodeId>, Vec<Replica>)]) -> ShardMap {
+fn build_map(rows: &[(Epoch, Option<NodeId>, Vec<Replica>)]) -> ShardMap {
     let mut map = ShardMap::new(rows.len() as u32);
     for (shard, (epoch, owner, replicas)) in rows.iter().enumerate() {
         map.assign(ShardId(shard as u32), *epoch, *owner, replicas).unwrap();
@@ -46,14 +47,14 @@ fn map_of(rows: &[(Epoch, Option<NodeId>, Vec<Replica>)]) -> ShardMap {
     map
 }
 
-fn changes_of(rows: &[(Epoch, Option<NodeId>, Vec<Replica>)]) -> Vec<Change> {
+fn build_changes(rows: &[(Epoch, Option<NodeId>, Vec<Replica>)]) -> Vec<Change> {
     let mut changes = Vec::new();
-    for (place, (base, owner, replicas)) in rows.iter().enumerate() {
+    for (index, (base, owner, replicas)) in rows.iter().enumerate() {
         let mut replicas = replicas.clone();
         replicas.sort();
         if let Some(owner) = owner.or(replicas.first().map(|replica| replica.node)) {
             replicas.sort_by_key(|replica| (replica.node != owner, *replica));
-            let shard = ShardId((place * 3 + usize::from(base.0 % 2 == 0)) as u32);
+            let shard = ShardId((index * 3 + usize::from(base.0 % 2 == 0)) as u32);
             changes.push(Change { shard, base: *base, owner, replicas: replicas.into() });
         }
     }
@@ -64,8 +65,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn a_map_comes_back_as_it_was(rows in rows(300)) {
-        let map = map_of(&rows);
+    fn map_round_trips(rows in rows(300)) {
+        let map = build_map(&rows);
         let back = decode_map(&encode_map(&map)).unwrap();
         prop_assert_eq!(&back, &map);
         prop_assert_eq!(back.holders(), map.holders());
@@ -79,8 +80,8 @@ proptest! {
     }
 
     #[test]
-    fn equal_maps_have_equal_bytes_whatever_they_went_through(rows in rows(100), others in rows(100)) {
-        let direct = map_of(&rows);
+    fn encoding_is_independent_of_history(rows in rows(100), others in rows(100)) {
+        let direct = build_map(&rows);
         let mut roundabout = ShardMap::new(rows.len() as u32);
         for (shard, (epoch, owner, replicas)) in others.iter().enumerate().take(rows.len()) {
             roundabout.assign(ShardId(shard as u32), *epoch, *owner, replicas).unwrap();
@@ -94,14 +95,14 @@ proptest! {
     }
 
     #[test]
-    fn changes_come_back_as_they_were(rows in rows(300)) {
-        let changes = changes_of(&rows);
+    fn changes_round_trip(rows in rows(300)) {
+        let changes = build_changes(&rows);
         prop_assert_eq!(decode_changes(&encode_changes(&changes).unwrap()).unwrap(), changes);
     }
 
     #[test]
-    fn changes_in_any_order_have_the_same_bytes(rows in rows(100)) {
-        let changes = changes_of(&rows);
+    fn encoding_is_independent_of_order(rows in rows(100)) {
+        let changes = build_changes(&rows);
         let mut shuffled = changes.clone();
         shuffled.reverse();
         shuffled.iter_mut().for_each(|change| change.replicas.reverse());

@@ -1,11 +1,11 @@
-//! The built-in shard functions: pinned for ever, in range, and even.
+//! Tests that the built-in shard functions are stable, stay in range and distribute keys evenly.
 
 use proptest::prelude::*;
 use shardloom_sharding::key::{shard_of_bytes, shard_of_i64, shard_of_str, shard_of_u64};
 
 const SHARDS: u32 = 10_000;
 
-/// A shard function that answers differently would look for every key in the wrong place.
+/// Golden values. If a shard function changed, every key would be looked up on the wrong shard.
 const STRINGS: [(&str, u32); 10] = [
     ("", 5895),
     ("a", 8539),
@@ -30,7 +30,7 @@ const INTEGERS: [(i64, u32); 8] = [
 ];
 
 #[test]
-fn shards_of_keys_are_the_same_for_ever() {
+fn key_shards_are_stable() {
     for (key, shard) in STRINGS {
         assert_eq!(shard_of_str(key, SHARDS).0, shard, "{key:?}");
     }
@@ -41,9 +41,9 @@ fn shards_of_keys_are_the_same_for_ever() {
     assert_eq!(shard_of_bytes(&long, 65_536).0, 13147);
 }
 
-/// Every length up to three blocks, so that no path through the hash is left out.
+/// Covers every length up to three blocks, so that every path through the hash is tested.
 #[test]
-fn shards_of_all_lengths_are_the_same_for_ever() {
+fn shards_are_stable_for_all_lengths() {
     let key: Vec<u8> = (0..49u8).map(|n| n.wrapping_mul(151).wrapping_add(7)).collect();
     let shards: Vec<u32> = (0..=48).map(|length| shard_of_bytes(&key[..length], u32::MAX).0).collect();
     let digest = shards.iter().fold(0u64, |digest, shard| digest.rotate_left(7) ^ u64::from(*shard));
@@ -52,7 +52,7 @@ fn shards_of_all_lengths_are_the_same_for_ever() {
 
 proptest! {
     #[test]
-    fn a_key_has_one_shard_below_the_count(
+    fn shard_is_in_range(
         key in prop::collection::vec(any::<u8>(), 0..100),
         number in any::<i64>(),
         shards in 1..=65_536u32,
@@ -66,7 +66,7 @@ proptest! {
     }
 }
 
-/// The fullest shard's load in percent of the mean, and how many shards are empty.
+/// Returns the fullest shard's load as a percentage of the mean, and the number of empty shards.
 fn spread(shards: u32, keys: impl Iterator<Item = u32>) -> (u32, usize) {
     let mut counts = vec![0u32; shards as usize];
     let mut total = 0;
@@ -79,7 +79,7 @@ fn spread(shards: u32, keys: impl Iterator<Item = u32>) -> (u32, usize) {
 }
 
 #[test]
-fn integers_in_sequence_spread_evenly() {
+fn sequential_integers_spread_evenly() {
     for start in [0, -50_000, 1 << 40, i64::MAX - 100_000] {
         for shards in [16, 1_000, 1_024, 10_000] {
             let keys = (0..100_000).map(|step| shard_of_i64(start + step, shards).0);
@@ -90,7 +90,7 @@ fn integers_in_sequence_spread_evenly() {
 }
 
 #[test]
-fn integers_in_usual_steps_spread_evenly() {
+fn strided_integers_spread_evenly() {
     for step in [
         2,
         3,
@@ -120,8 +120,8 @@ fn integers_in_usual_steps_spread_evenly() {
 }
 
 #[test]
-fn strings_spread_as_random_numbers_would() {
-    // Means of 100: a shard of the thousand has more than 150 once in two thousand runs.
+fn strings_spread_like_random_numbers() {
+    // With a mean of 100, one of the 1,000 shards exceeds 150 once in 2,000 runs.
     for name in ["user-{}", "{}", "tenant/{}/orders", "a-rather-long-prefix-that-is-the-same-for-all-{}"] {
         let keys = (0..100_000).map(|number| shard_of_str(&name.replace("{}", &number.to_string()), 1_000).0);
         let (fullest, empty) = spread(1_000, keys);

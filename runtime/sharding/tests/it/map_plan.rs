@@ -1,4 +1,4 @@
-//! What plans do, and what they never do.
+//! Tests for the planner's behaviour and invariants.
 
 use std::collections::BTreeSet;
 
@@ -6,107 +6,112 @@ use proptest::prelude::*;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::map::ShardMap;
-use shardloom_sharding::plan::Standing;
+use shardloom_sharding::plan::MemberStatus;
 
-use crate::map_world::World;
+use crate::planner_fixture::PlannerFixture;
 
-/// Something that happens to a cluster. Numbers pick a member, whoever that is by then.
+/// A change to a cluster. Indexes select a member, modulo the number of members at that time.
 #[derive(Clone, Debug)]
-enum Event {
+enum ClusterEvent {
     Join { capacity: u32, zone: u32 },
-    FallSilent(usize),
-    ComeBack(usize),
+    BecomeUnreachable(usize),
+    Recover(usize),
     Drain(usize),
-    GiveUp(usize),
+    Lose(usize),
     Quarantine(usize),
     LackLabel(usize),
     Remove(usize),
     Wipe(usize),
-    Weigh(Vec<u32>),
-    Threshold(u32),
+    SetWeights(Vec<u32>),
+    SetThreshold(u32),
 }
 
-fn event(zones: u32) -> impl Strategy<Value = Event> {
+fn event(zones: u32) -> impl Strategy<Value = ClusterEvent> {
     prop_oneof![
-        6 => (0..4u32, 0..zones).prop_map(|(capacity, zone)| Event::Join { capacity, zone }),
-        2 => any::<usize>().prop_map(Event::FallSilent),
-        3 => any::<usize>().prop_map(Event::ComeBack),
-        1 => any::<usize>().prop_map(Event::Drain),
-        1 => any::<usize>().prop_map(Event::GiveUp),
-        1 => any::<usize>().prop_map(Event::Quarantine),
-        1 => any::<usize>().prop_map(Event::LackLabel),
-        1 => any::<usize>().prop_map(Event::Remove),
-        1 => any::<usize>().prop_map(Event::Wipe),
-        1 => prop::collection::vec(0..50u32, 0..80).prop_map(Event::Weigh),
-        1 => (0..30u32).prop_map(Event::Threshold),
+        6 => (0..4u32, 0..zones).prop_map(|(capacity, zone)| ClusterEvent::Join { capacity, zone }),
+        2 => any::<usize>().prop_map(ClusterEvent::BecomeUnreachable),
+        3 => any::<usize>().prop_map(ClusterEvent::Recover),
+        1 => any::<usize>().prop_map(ClusterEvent::Drain),
+        1 => any::<usize>().prop_map(ClusterEvent::Lose),
+        1 => any::<usize>().prop_map(ClusterEvent::Quarantine),
+        1 => any::<usize>().prop_map(ClusterEvent::LackLabel),
+        1 => any::<usize>().prop_map(ClusterEvent::Remove),
+        1 => any::<usize>().prop_map(ClusterEvent::Wipe),
+        1 => prop::collection::vec(0..50u32, 0..80).prop_map(ClusterEvent::SetWeights),
+        1 => (0..30u32).prop_map(ClusterEvent::SetThreshold),
     ]
 }
 
-fn happen(world: &mut World, event: &Event) {
-    let count = world.members.len();
+fn apply_event(cluster: &mut PlannerFixture, event: &ClusterEvent) {
+    let count = cluster.members.len();
     match event {
-        Event::Join { capacity, zone } => world.join(*capacity, *zone),
-        Event::Weigh(weights) => world.weights.clone_from(weights),
-        Event::Threshold(percent) => world.settings.threshold_percent = *percent,
+        ClusterEvent::Join { capacity, zone } => cluster.join(*capacity, *zone),
+        ClusterEvent::SetWeights(weights) => cluster.weights.clone_from(weights),
+        ClusterEvent::SetThreshold(percent) => cluster.settings.threshold_percent = *percent,
         _ if count == 0 => {}
-        Event::FallSilent(at) => world.set(at % count, Standing::Silent),
-        Event::ComeBack(at) => world.set(at % count, Standing::Live),
-        Event::Drain(at) => world.set(at % count, Standing::Draining),
-        Event::GiveUp(at) => world.set(at % count, Standing::Gone),
-        Event::Quarantine(at) => world.set(at % count, Standing::Quarantined),
-        Event::LackLabel(at) => world.set(at % count, Standing::Unfit),
-        Event::Remove(at) => drop(world.members.remove(at % count)),
-        Event::Wipe(at) => world.wipe(at % count),
+        ClusterEvent::BecomeUnreachable(at) => cluster.set_status(at % count, MemberStatus::Unreachable),
+        ClusterEvent::Recover(at) => cluster.set_status(at % count, MemberStatus::Live),
+        ClusterEvent::Drain(at) => cluster.set_status(at % count, MemberStatus::Draining),
+        ClusterEvent::Lose(at) => cluster.set_status(at % count, MemberStatus::Lost),
+        ClusterEvent::Quarantine(at) => cluster.set_status(at % count, MemberStatus::Quarantined),
+        ClusterEvent::LackLabel(at) => cluster.set_status(at % count, MemberStatus::Ineligible),
+        ClusterEvent::Remove(at) => drop(cluster.members.remove(at % count)),
+        ClusterEvent::Wipe(at) => cluster.wipe(at % count),
     }
 }
 
-/// What must hold of any plan, whatever has happened before.
-fn check(world: &World, before: &ShardMap, changes: &[Change]) {
+/// Checks the invariants of any plan, regardless of history.
+fn check_plan(cluster: &PlannerFixture, before: &ShardMap, changes: &[Change]) {
     let shards: Vec<ShardId> = changes.iter().map(|change| change.shard).collect();
     assert!(shards.is_sorted_by(|a, b| a < b), "one change for each shard, in ascending order");
     for change in changes {
         let old: Vec<_> = before.replicas(change.shard).collect();
-        let silent = old.iter().filter(|replica| world.standing(**replica) == Standing::Silent);
-        for replica in silent {
+        let unreachable = old.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Unreachable);
+        for replica in unreachable {
             assert!(change.replicas.contains(replica), "silence takes ownership, never a replica");
         }
-        if !world.can_recover(before, change.shard) {
+        if !cluster.can_recover(before, change.shard) {
             assert!(old.iter().all(|replica| change.replicas.contains(replica)), "the last copies stay");
             assert_eq!(old.len(), change.replicas.len(), "nobody joins what cannot be recovered");
         }
-        let owner = world.map.owner_replica(change.shard).unwrap();
-        let dead = before
-            .owner_replica(change.shard)
-            .is_some_and(|owner| matches!(world.standing(owner), Standing::Silent | Standing::Gone));
-        let with_log = old.iter().any(|replica| world.standing(*replica) == Standing::Live);
+        let owner = cluster.map.owner_replica(change.shard).unwrap();
+        let dead = before.owner_replica(change.shard).is_some_and(|owner| {
+            matches!(cluster.status(owner), MemberStatus::Unreachable | MemberStatus::Lost)
+        });
+        let with_log = old.iter().any(|replica| cluster.status(*replica) == MemberStatus::Live);
         if dead && with_log {
             assert!(old.contains(&owner), "a dead owner's shard goes to one that has its log");
         }
-        assert_ne!(world.standing(owner), Standing::Gone);
-        let kept_out = change.replicas.iter().filter(|r| world.standing(**r) == Standing::Quarantined);
-        kept_out.for_each(|replica| assert!(old.contains(replica), "a node in quarantine takes nothing on"));
+        assert_ne!(cluster.status(owner), MemberStatus::Lost);
+        let quarantined = change.replicas.iter().filter(|r| cluster.status(**r) == MemberStatus::Quarantined);
+        quarantined
+            .for_each(|replica| assert!(old.contains(replica), "a node in quarantine takes nothing on"));
     }
-    let wanted = usize::from(world.settings.replicas);
-    for shard in world.map.shards() {
-        check_shard(world, before, shard, wanted);
+    let wanted = usize::from(cluster.settings.replicas);
+    for shard in cluster.map.shards() {
+        check_shard(cluster, before, shard, wanted);
     }
 }
 
-fn check_shard(world: &World, before: &ShardMap, shard: ShardId, wanted: usize) {
-    let replicas: Vec<_> = world.map.replicas(shard).collect();
-    if !world.can_recover(before, shard) || world.live() == 0 {
+fn check_shard(cluster: &PlannerFixture, before: &ShardMap, shard: ShardId, wanted: usize) {
+    let replicas: Vec<_> = cluster.map.replicas(shard).collect();
+    if !cluster.can_recover(before, shard) || cluster.live_count() == 0 {
         return;
     }
-    let owner = world.map.owner_replica(shard).unwrap();
-    assert!(replicas.len() >= wanted.min(world.takers()), "shard {shard} has {} replicas", replicas.len());
+    let owner = cluster.map.owner_replica(shard).unwrap();
+    assert!(
+        replicas.len() >= wanted.min(cluster.eligible_count()),
+        "shard {shard} has {} replicas",
+        replicas.len()
+    );
     assert!(replicas.len() <= wanted);
-    assert!(replicas.iter().all(|replica| world.standing(*replica) != Standing::Gone));
-    let able = replicas.iter().any(|replica| world.standing(*replica) == Standing::Live);
-    assert!(able, "shard {shard} has a replica that may own it");
-    assert!(world.standing(owner) == Standing::Live, "shard {shard} has an owner that may");
-    if world.takers() >= wanted {
-        let left = replicas.iter().filter(|replica| world.standing(**replica) == Standing::Draining);
-        assert_eq!(left.count(), 0, "who leaves is replaced where somebody can");
+    assert!(replicas.iter().all(|replica| cluster.status(*replica) != MemberStatus::Lost));
+    let has_eligible_owner = replicas.iter().any(|replica| cluster.status(*replica) == MemberStatus::Live);
+    assert!(has_eligible_owner, "shard {shard} has a replica that may own it");
+    assert!(cluster.status(owner) == MemberStatus::Live, "shard {shard} has an owner that may");
+    if cluster.eligible_count() >= wanted {
+        let draining = replicas.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Draining);
+        assert_eq!(draining.count(), 0, "who leaves is replaced where somebody can");
     }
 }
 
@@ -114,31 +119,31 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(192))]
 
     #[test]
-    fn no_shard_is_lost_or_doubled_by_any_history(
+    fn invariants_hold_for_any_history(
         shard_count in 1..70u32,
         replicas in 1..=4u8,
         zones in 1..4u32,
         events in prop::collection::vec(event(3), 1..30),
     ) {
-        let mut world = World::new(shard_count, replicas);
+        let mut world = PlannerFixture::new(shard_count, replicas);
         for event in &events {
             let event = match event {
-                Event::Join { capacity, zone } => Event::Join { capacity: *capacity, zone: zone % zones },
+                ClusterEvent::Join { capacity, zone } => ClusterEvent::Join { capacity: *capacity, zone: zone % zones },
                 other => other.clone(),
             };
-            happen(&mut world, &event);
+            apply_event(&mut world, &event);
             let before = world.map.clone();
             let changes = world.plan();
             prop_assert_eq!(&changes, &world.plan(), "the same arguments give the same plan");
             world.apply(&changes);
-            check(&world, &before, &changes);
-            // One more round where owners were dead, and none after it.
+            check_plan(&world, &before, &changes);
+            // Dead owners may need one more round, but no more than that.
             world.settle(2);
         }
     }
 
     #[test]
-    fn a_plan_after_a_plan_is_empty_where_no_owner_was_dead(
+    fn planning_converges_without_dead_owners(
         shard_count in 1..200u32,
         replicas in 1..=5u8,
         nodes in prop::collection::vec((0..5u32, 0..4u32), 1..12),
@@ -147,21 +152,21 @@ proptest! {
         weights in prop::collection::vec(0..100u32, 0..200),
         threshold in 0..20u32,
     ) {
-        let mut world = World::new(shard_count, replicas);
+        let mut world = PlannerFixture::new(shard_count, replicas);
         world.settings.threshold_percent = threshold;
         nodes.iter().for_each(|(capacity, zone)| world.join(*capacity, *zone));
         world.settle(1);
         more.iter().for_each(|(capacity, zone)| world.join(*capacity, *zone));
         world.settle(1);
-        drained.iter().for_each(|at| happen(&mut world, &Event::Drain(*at)));
+        drained.iter().for_each(|at| apply_event(&mut world, &ClusterEvent::Drain(*at)));
         world.settle(1);
         world.weights = weights;
         world.settle(1);
     }
 
     #[test]
-    fn the_order_of_members_does_not_matter(nodes in prop::collection::vec((1..5u32, 0..3u32), 1..10), cut in any::<usize>()) {
-        let mut world = World::new(64, 3);
+    fn member_order_does_not_matter(nodes in prop::collection::vec((1..5u32, 0..3u32), 1..10), cut in any::<usize>()) {
+        let mut world = PlannerFixture::new(64, 3);
         nodes.iter().for_each(|(capacity, zone)| world.join(*capacity, *zone));
         let first = world.plan();
         let cut = cut % world.members.len();
@@ -172,46 +177,46 @@ proptest! {
 
     #[test]
     fn equal_nodes_get_equal_shares(shard_count in 1..500u32, replicas in 1..=3u8, nodes in 3..20usize) {
-        let mut world = World::new(shard_count, replicas);
+        let mut world = PlannerFixture::new(shard_count, replicas);
         world.join_many(nodes);
         world.settle(1);
-        assert_level(&world);
+        assert_balanced(&world);
     }
 
     #[test]
-    fn with_one_replica_shards_move_no_more_than_arithmetic_demands(
+    fn single_replica_moves_are_minimal(
         shard_count in 1..400u32,
         nodes in 1..20usize,
         joining in 0..4usize,
         leaving in 0..4usize,
     ) {
-        let mut world = World::new(shard_count, 1);
+        let mut world = PlannerFixture::new(shard_count, 1);
         world.join_many(nodes);
         world.settle(1);
         let before: Vec<u64> = world.loads().iter().map(|load| load.0).collect();
         let leaving = leaving.min(nodes - 1);
-        (0..leaving).for_each(|member| world.set(member, Standing::Draining));
+        (0..leaving).for_each(|member| world.set_status(member, MemberStatus::Draining));
         world.join_many(joining);
         let moved = world.settle(1).len() as u64;
         let after = nodes - leaving + joining;
         let staying = before[leaving..].to_vec();
-        prop_assert_eq!(moved, moves_least(u64::from(shard_count), &staying, after));
-        assert_level(&world);
+        prop_assert_eq!(moved, minimum_moves(u64::from(shard_count), &staying, after));
+        assert_balanced(&world);
     }
 
     #[test]
-    fn with_three_replicas_no_more_of_them_move_than_arithmetic_demands(
+    fn three_replica_moves_are_near_minimal(
         shard_count in 1..400u32,
         nodes in 4..20usize,
         joining in 0..3usize,
         leaving in 0..2usize,
     ) {
-        let mut world = World::new(shard_count, 3);
+        let mut world = PlannerFixture::new(shard_count, 3);
         world.join_many(nodes);
         world.settle(1);
         let before = world.map.clone();
         let held: Vec<u64> = world.loads().iter().map(|load| load.1).collect();
-        (0..leaving).for_each(|member| world.set(member, Standing::Draining));
+        (0..leaving).for_each(|member| world.set_status(member, MemberStatus::Draining));
         world.join_many(joining);
         world.settle(1);
         let new = |shard: &ShardId| {
@@ -219,17 +224,17 @@ proptest! {
         };
         let moved: usize = world.map.shards().map(|shard| new(&shard)).sum();
         let total = 3 * u64::from(shard_count);
-        let least = moves_least(total, &held[leaving..], nodes - leaving + joining);
+        let least = minimum_moves(total, &held[leaving..], nodes - leaving + joining);
         prop_assert!(moved as u64 <= least + slack(least), "{} moved, {} would do", moved, least);
     }
 
     #[test]
-    fn weights_are_levelled_to_capacities(
+    fn weight_is_proportional_to_capacity(
         nodes in prop::collection::vec(1..8u32, 1..10),
         weights in prop::collection::vec(1..100u32, 50..300),
         threshold in 0..20u32,
     ) {
-        let mut world = World::new(weights.len() as u32, 1);
+        let mut world = PlannerFixture::new(weights.len() as u32, 1);
         let heaviest = u64::from(*weights.iter().max().unwrap());
         world.weights = weights;
         world.settings.threshold_percent = threshold;
@@ -245,13 +250,13 @@ proptest! {
     }
 
     #[test]
-    fn a_shard_stands_in_as_many_zones_as_there_are(
+    fn replicas_span_all_possible_zones(
         shard_count in 1..100u32,
         replicas in 1..=4u8,
         nodes in prop::collection::vec(0..5u32, 1..12),
         more in prop::collection::vec(0..5u32, 0..6),
     ) {
-        let mut world = World::new(shard_count, replicas);
+        let mut world = PlannerFixture::new(shard_count, replicas);
         nodes.iter().for_each(|zone| world.join(1, *zone));
         world.settle(1);
         more.iter().for_each(|zone| world.join(1, *zone));
@@ -265,8 +270,8 @@ proptest! {
     }
 
     #[test]
-    fn no_more_shards_move_at_once_than_allowed(shard_count in 20..200u32, moves_max in 0..20u32) {
-        let mut world = World::new(shard_count, 3);
+    fn plan_respects_moves_max(shard_count in 20..200u32, moves_max in 0..20u32) {
+        let mut world = PlannerFixture::new(shard_count, 3);
         world.join_many(5);
         world.settle(1);
         world.join_many(2);
@@ -277,99 +282,99 @@ proptest! {
         world.apply(&changes);
         world.settings.moves_max = None;
         world.settle(1);
-        assert_level(&world);
+        assert_balanced(&world);
     }
 }
 
-/// Where the only node with room has the shard already, another shard has to move for it: one more move than
-/// arithmetic says.
-fn slack(least: u64) -> u64 {
-    2 + least / 32
+/// Returns the allowance for extra moves. If the only node with spare capacity already has the shard, another
+/// shard must move too, which is one move more than the theoretical minimum.
+fn slack(minimum: u64) -> u64 {
+    2 + minimum / 32
 }
 
-/// All live nodes own and hold the same, give or take one.
-fn assert_level(world: &World) {
+/// Asserts that all live nodes own and hold the same number of shards, give or take one.
+fn assert_balanced(world: &PlannerFixture) {
     let loads = world.loads();
-    let spread = |of: fn(&(u64, u64)) -> u64| {
-        loads.iter().map(of).max().unwrap_or(0) - loads.iter().map(of).min().unwrap_or(0)
+    let spread = |metric: fn(&(u64, u64)) -> u64| {
+        loads.iter().map(metric).max().unwrap_or(0) - loads.iter().map(metric).min().unwrap_or(0)
     };
     assert!(spread(|load| load.0) <= 1, "owned and held: {loads:?}");
     assert!(spread(|load| load.1) <= 1, "owned and held: {loads:?}");
 }
 
-/// The fewest moves that bring nodes with these loads, and others with none, to equal shares give or take
-/// one.
-fn moves_least(total: u64, staying: &[u64], nodes: usize) -> u64 {
-    let least = total / nodes as u64;
-    let mut fuller = total % nodes as u64;
-    // Whoever is above the lesser share keeps one more, as long as there are places with one more.
+/// Returns the fewest moves that bring the `staying` nodes and the new, empty nodes to equal shares, give or
+/// take one.
+fn minimum_moves(total: u64, staying: &[u64], nodes: usize) -> u64 {
+    let base_share = total / nodes as u64;
+    let mut remainder = total % nodes as u64;
+    // A node above the base share keeps one extra, until the remainder is used up.
     let mut staying = staying.to_vec();
     staying.sort_by_key(|load| std::cmp::Reverse(*load));
-    let kept = staying.iter().map(|load| {
-        if *load > least && fuller > 0 {
-            fuller -= 1;
-            least + 1
+    let retained = staying.iter().map(|load| {
+        if *load > base_share && remainder > 0 {
+            remainder -= 1;
+            base_share + 1
         } else {
-            (*load).min(least)
+            (*load).min(base_share)
         }
     });
-    total - kept.sum::<u64>()
+    total - retained.sum::<u64>()
 }
 
 #[test]
-fn a_silent_nodes_shards_are_owned_by_their_other_replicas() {
-    let mut world = World::new(300, 3);
+fn unreachable_owner_fails_over_to_replicas() {
+    let mut world = PlannerFixture::new(300, 3);
     world.join_many(10);
     world.settle(1);
     let before = world.map.clone();
-    world.set(4, Standing::Silent);
+    world.set_status(4, MemberStatus::Unreachable);
     let changes = world.plan();
     let dead = world.members[4].replica.node;
-    let its = before.shards().filter(|shard| before.owner(*shard) == Some(dead)).count();
-    assert!(changes.len() >= its);
+    let owned = before.shards().filter(|shard| before.owner(*shard) == Some(dead)).count();
+    assert!(changes.len() >= owned);
     world.apply(&changes);
     assert_eq!(world.map.owned(dead), 0);
     for shard in before.shards() {
         let same = before.replicas(shard).all(|replica| world.map.replicas(shard).any(|now| now == replica));
         assert!(same, "replicas stay where they are");
     }
-    assert_level_owned(&world);
+    assert_ownership_balanced(&world);
 }
 
 #[test]
-fn a_node_that_comes_back_owns_its_share_again() {
-    let mut world = World::new(300, 3);
+fn recovered_node_regains_its_share() {
+    let mut world = PlannerFixture::new(300, 3);
     world.join_many(10);
     world.settle(1);
-    world.set(4, Standing::Silent);
+    world.set_status(4, MemberStatus::Unreachable);
     world.settle(2);
-    world.set(4, Standing::Live);
+    world.set_status(4, MemberStatus::Live);
     world.settle(1);
     assert_eq!(world.map.owned(world.members[4].replica.node), 30);
 }
 
 #[test]
-fn a_failed_nodes_load_goes_to_many() {
-    let mut world = World::new(10_000, 3);
+fn failover_spreads_load_widely() {
+    let mut world = PlannerFixture::new(10_000, 3);
     world.join_many(50);
     world.settle(1);
     world.settings.threshold_percent = 10;
-    world.set(17, Standing::Silent);
+    world.set_status(17, MemberStatus::Unreachable);
     let changes = world.plan();
-    let heirs: BTreeSet<_> = changes.iter().map(|change| change.owner).collect();
-    assert!(heirs.len() >= 40, "{} heirs", heirs.len());
+    let successors: BTreeSet<_> = changes.iter().map(|change| change.owner).collect();
+    assert!(successors.len() >= 40, "{} heirs", successors.len());
     assert_eq!(changes.len(), 200, "nobody else's shards change");
 }
 
 #[test]
-fn a_leaver_goes_though_fewer_are_left_than_replicas_are_wanted() {
-    let mut world = World::new(64, 3);
+fn drain_completes_with_too_few_nodes() {
+    let mut world = PlannerFixture::new(64, 3);
     world.join_many(3);
     world.settle(1);
-    world.set(0, Standing::Draining);
+    world.set_status(0, MemberStatus::Draining);
     world.settle(1);
-    let leaver = world.members[0].replica;
-    assert!(world.map.holders().iter().all(|holder| holder.replica != leaver));
+    let draining = world.members[0].replica;
+    assert!(world.map.holders().iter().all(|holder| holder.replica != draining));
     assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 2));
     world.join_many(1);
     world.settle(1);
@@ -377,53 +382,53 @@ fn a_leaver_goes_though_fewer_are_left_than_replicas_are_wanted() {
 }
 
 #[test]
-fn a_leaver_stays_a_replica_while_one_that_would_be_left_is_silent() {
-    let mut world = World::new(64, 3);
+fn drain_waits_for_unreachable_replica() {
+    let mut world = PlannerFixture::new(64, 3);
     world.join_many(3);
     world.settle(1);
-    world.set(1, Standing::Silent);
-    world.set(0, Standing::Draining);
+    world.set_status(1, MemberStatus::Unreachable);
+    world.set_status(0, MemberStatus::Draining);
     world.settle(2);
-    let leaver = world.members[0].replica;
-    assert_eq!(world.map.owned(leaver.node), 0);
+    let draining = world.members[0].replica;
+    assert_eq!(world.map.owned(draining.node), 0);
     assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 3));
 }
 
 #[test]
-fn a_leaver_stays_a_replica_while_one_that_could_take_its_place_is_silent() {
-    let mut world = World::new(64, 3);
+fn drain_waits_for_unreachable_replacement() {
+    let mut world = PlannerFixture::new(64, 3);
     world.join_many(3);
     world.settle(1);
     world.join_many(1);
-    world.set(3, Standing::Silent);
-    world.set(0, Standing::Draining);
+    world.set_status(3, MemberStatus::Unreachable);
+    world.set_status(0, MemberStatus::Draining);
     world.settle(2);
-    let leaver = world.members[0].replica;
-    assert_eq!(world.map.owned(leaver.node), 0);
+    let draining = world.members[0].replica;
+    assert_eq!(world.map.owned(draining.node), 0);
     assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 3), "no replica is given up");
-    world.set(3, Standing::Gone);
+    world.set_status(3, MemberStatus::Lost);
     world.settle(1);
     assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 2), "nobody is waited for");
 }
 
 #[test]
-fn the_last_node_stays_though_it_is_asked_to_leave() {
-    let mut world = World::new(64, 3);
+fn last_node_is_not_drained() {
+    let mut world = PlannerFixture::new(64, 3);
     world.join_many(1);
     world.settle(1);
-    world.set(0, Standing::Draining);
+    world.set_status(0, MemberStatus::Draining);
     world.settle(1);
     let last = world.members[0].replica;
     assert!(world.map.shards().all(|shard| world.map.replicas(shard).eq([last])));
 }
 
 #[test]
-fn nobody_plans_for_a_cluster_without_members() {
-    let world = World::new(64, 3);
+fn empty_cluster_has_empty_plan() {
+    let world = PlannerFixture::new(64, 3);
     assert!(world.plan().is_empty());
 }
 
-fn assert_level_owned(world: &World) {
+fn assert_ownership_balanced(world: &PlannerFixture) {
     let owned: Vec<u64> = world.loads().iter().map(|load| load.0).collect();
     let spread = owned.iter().max().unwrap() - owned.iter().min().unwrap();
     assert!(spread <= 1, "{owned:?}");

@@ -1,24 +1,24 @@
-//! What a node does with a request.
+//! Tests for request routing.
 
 use shardloom_sharding::ids::{Epoch, NodeId};
 use shardloom_sharding::route::{
-    HOPS_MAX, Leader, Lease, Progress, Refusal, Route, ShardView, Travel, route,
+    HOPS_MAX, HandoverStatus, HopState, LeaderStatus, LeaseStatus, Route, RouteRejection, ShardView, route,
 };
 
 const HERE: NodeId = NodeId(1);
 const THERE: NodeId = NodeId(2);
-const FROM_CLIENT: Travel = Travel { epoch: Epoch(0), hops: 0 };
+const FROM_CLIENT: HopState = HopState { epoch: Epoch(0), hops: 0 };
 
-/// This node owns the shard and serves it.
+/// Returns the view of a node that owns and serves the shard.
 fn serving() -> ShardView {
     ShardView {
-        this: HERE,
+        local_node: HERE,
         owner: Some(HERE),
         epoch: Epoch(5),
-        progress: Progress::Settled,
+        handover: HandoverStatus::Settled,
         serving: Some(Epoch(5)),
-        lease: Lease::Live,
-        leader: Leader::Known,
+        lease: LeaseStatus::Valid,
+        leader: LeaderStatus::Known,
     }
 }
 
@@ -27,54 +27,57 @@ fn elsewhere() -> ShardView {
 }
 
 #[test]
-fn the_owner_runs_the_request() {
+fn owner_dispatches() {
     assert_eq!(route(&serving(), FROM_CLIENT), Route::Dispatch { epoch: Epoch(5) });
 }
 
 #[test]
-fn everybody_else_forwards_it() {
+fn non_owner_forwards() {
     assert_eq!(route(&elsewhere(), FROM_CLIENT), Route::Forward { node: THERE, epoch: Epoch(5) });
 }
 
 #[test]
-fn it_waits_wherever_the_owner_may_not_serve() {
+fn waits_while_owner_cannot_serve() {
     for view in [
-        ShardView { lease: Lease::Out, ..serving() },
+        ShardView { lease: LeaseStatus::Expired, ..serving() },
         ShardView { serving: None, ..serving() },
         ShardView { serving: Some(Epoch(4)), ..serving() },
-        ShardView { progress: Progress::Resharding, ..serving() },
-        ShardView { progress: Progress::Unavailable, ..serving() },
+        ShardView { handover: HandoverStatus::Resharding, ..serving() },
+        ShardView { handover: HandoverStatus::Unavailable, ..serving() },
         ShardView { owner: None, epoch: Epoch(0), ..serving() },
-        ShardView { progress: Progress::Resharding, ..elsewhere() },
+        ShardView { handover: HandoverStatus::Resharding, ..elsewhere() },
     ] {
         assert_eq!(route(&view, FROM_CLIENT), Route::Wait, "{view:?}");
     }
 }
 
 #[test]
-fn a_node_with_an_older_view_waits_for_the_epoch() {
-    let newer = Travel { epoch: Epoch(6), hops: 1 };
+fn stale_view_waits_for_epoch() {
+    let newer = HopState { epoch: Epoch(6), hops: 1 };
     assert_eq!(route(&serving(), newer), Route::Wait);
     assert_eq!(route(&elsewhere(), newer), Route::Wait);
-    let older = Travel { epoch: Epoch(4), hops: 1 };
+    let older = HopState { epoch: Epoch(4), hops: 1 };
     assert_eq!(route(&serving(), older), Route::Dispatch { epoch: Epoch(5) });
 }
 
 #[test]
-fn a_request_is_not_passed_round() {
-    let last = Travel { epoch: Epoch(5), hops: HOPS_MAX - 1 };
+fn forwarding_stops_at_hop_limit() {
+    let last = HopState { epoch: Epoch(5), hops: HOPS_MAX - 1 };
     assert!(matches!(route(&elsewhere(), last), Route::Forward { .. }));
-    let tired = Travel { epoch: Epoch(5), hops: HOPS_MAX };
-    assert_eq!(route(&elsewhere(), tired), Route::Refuse(Refusal::TooManyHops));
-    assert!(matches!(route(&serving(), tired), Route::Dispatch { .. }), "the owner runs it all the same");
+    let exhausted = HopState { epoch: Epoch(5), hops: HOPS_MAX };
+    assert_eq!(route(&elsewhere(), exhausted), Route::Reject(RouteRejection::TooManyHops));
+    assert!(matches!(route(&serving(), exhausted), Route::Dispatch { .. }), "the owner runs it all the same");
 }
 
 #[test]
-fn who_has_waited_in_vain_is_told_why() {
-    assert_eq!(ShardView { leader: Leader::Unknown, ..serving() }.refusal().code(), "no-leader");
-    assert_eq!(ShardView { progress: Progress::Resharding, ..serving() }.refusal().code(), "resharding");
+fn timeout_reports_its_cause() {
+    assert_eq!(ShardView { leader: LeaderStatus::Unknown, ..serving() }.rejection().code(), "no-leader");
     assert_eq!(
-        ShardView { progress: Progress::Unavailable, ..serving() }.refusal().code(),
+        ShardView { handover: HandoverStatus::Resharding, ..serving() }.rejection().code(),
+        "resharding"
+    );
+    assert_eq!(
+        ShardView { handover: HandoverStatus::Unavailable, ..serving() }.rejection().code(),
         "shard-unavailable"
     );
 }

@@ -1,7 +1,7 @@
-//! The map itself: what it answers, what it refuses.
+//! Tests for lookups and validation in the shard map.
 
 use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica, ShardId};
-use shardloom_sharding::map::{AssignError, ShardMap, Stale};
+use shardloom_sharding::map::{AssignError, ShardMap, StaleEpoch};
 
 fn replica(node: u64) -> Replica {
     Replica { node: NodeId(node), disk: DiskId(node + 100) }
@@ -12,19 +12,23 @@ fn replicas(nodes: &[u64]) -> Vec<Replica> {
 }
 
 #[test]
-fn the_owner_is_found_under_the_shards_epoch_only() {
+fn lookup_requires_current_epoch() {
     let mut map = ShardMap::new(4);
     map.assign(ShardId(2), Epoch(7), Some(NodeId(1)), &replicas(&[1, 2])).unwrap();
     assert_eq!(map.lookup(ShardId(2), Epoch(7)), Ok(NodeId(1)));
     for epoch in [0, 6, 8] {
-        assert_eq!(map.lookup(ShardId(2), Epoch(epoch)), Err(Stale { current: Epoch(7) }));
+        assert_eq!(map.lookup(ShardId(2), Epoch(epoch)), Err(StaleEpoch { current: Epoch(7) }));
     }
-    assert_eq!(map.lookup(ShardId(1), Epoch(0)), Err(Stale { current: Epoch(0) }), "it was never set");
-    assert_eq!(map.lookup(ShardId(4), Epoch(7)), Err(Stale { current: Epoch(0) }), "there is no such shard");
+    assert_eq!(map.lookup(ShardId(1), Epoch(0)), Err(StaleEpoch { current: Epoch(0) }), "it was never set");
+    assert_eq!(
+        map.lookup(ShardId(4), Epoch(7)),
+        Err(StaleEpoch { current: Epoch(0) }),
+        "there is no such shard"
+    );
 }
 
 #[test]
-fn replicas_stand_in_one_order_whatever_order_they_came_in() {
+fn replica_order_is_canonical() {
     let mut map = ShardMap::new(1);
     map.assign(ShardId(0), Epoch(1), Some(NodeId(5)), &replicas(&[9, 5, 1])).unwrap();
     let nodes: Vec<u64> = map.replicas(ShardId(0)).map(|replica| replica.node.0).collect();
@@ -33,7 +37,7 @@ fn replicas_stand_in_one_order_whatever_order_they_came_in() {
 }
 
 #[test]
-fn shards_are_counted_as_they_come_and_go() {
+fn counts_follow_assignments() {
     let mut map = ShardMap::new(3);
     for shard in map.shards() {
         map.assign(shard, Epoch(1), Some(NodeId(1)), &replicas(&[1, 2])).unwrap();
@@ -48,7 +52,7 @@ fn shards_are_counted_as_they_come_and_go() {
 }
 
 #[test]
-fn a_map_that_lives_long_does_not_fill_up() {
+fn replica_table_does_not_leak() {
     let mut map = ShardMap::new(2);
     for round in 0..100_000 {
         let shard = ShardId((round % 2) as u32);
@@ -58,22 +62,22 @@ fn a_map_that_lives_long_does_not_fill_up() {
 }
 
 #[test]
-fn what_no_map_may_say_is_refused_and_changes_nothing() {
+fn invalid_assignment_changes_nothing() {
     let mut map = ShardMap::new(2);
     map.assign(ShardId(0), Epoch(1), Some(NodeId(1)), &replicas(&[1, 2])).unwrap();
     let before = map.clone();
     let shard = ShardId(0);
-    let mut refused =
+    let mut rejected =
         |shard, owner, replicas: &[Replica]| map.assign(shard, Epoch(2), owner, replicas).unwrap_err();
 
-    let unknown = refused(ShardId(2), None, &[]);
+    let unknown = rejected(ShardId(2), None, &[]);
     assert_eq!(unknown, AssignError::UnknownShard { shard: ShardId(2), shard_count: 2 });
-    let stranger = refused(shard, Some(NodeId(3)), &replicas(&[1, 2]));
-    assert_eq!(stranger, AssignError::OwnerWithoutReplica { shard, owner: NodeId(3) });
-    let many = refused(shard, None, &replicas(&[1, 2, 3, 4, 5, 6]));
+    let no_replica = rejected(shard, Some(NodeId(3)), &replicas(&[1, 2]));
+    assert_eq!(no_replica, AssignError::OwnerWithoutReplica { shard, owner: NodeId(3) });
+    let many = rejected(shard, None, &replicas(&[1, 2, 3, 4, 5, 6]));
     assert_eq!(many, AssignError::TooManyReplicas { shard, replicas: 6 });
     let other_disk = Replica { disk: DiskId(0), ..replica(1) };
-    let twice = refused(shard, None, &[replica(1), replica(2), other_disk]);
+    let twice = rejected(shard, None, &[replica(1), replica(2), other_disk]);
     assert_eq!(twice, AssignError::TwoReplicasOnNode { shard, node: NodeId(1) });
     assert_eq!(map, before);
 }

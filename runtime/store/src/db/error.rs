@@ -1,20 +1,19 @@
-//! What can go wrong with a database.
+//! Database errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::exit::{EXIT_DAMAGED, EXIT_DISK_FULL, EXIT_NEWER_BUILD, code_of};
+use crate::exit::{EXIT_DAMAGED, EXIT_DISK_FULL, EXIT_NEWER_BUILD, io_exit_code};
 
-/// Why a database cannot be opened, read or written.
+/// An error from opening, reading or writing a database.
 #[derive(Debug, thiserror::Error)]
 pub enum DbError {
-    /// The content is not what was written: the database must be rebuilt.
-    #[error("{} is damaged: {what}", dir.display())]
+    /// The contents differ from what was written. The database must be rebuilt.
+    #[error("{} is damaged: {detail}", dir.display())]
     Damaged {
-        /// The database's directory.
         dir: PathBuf,
-        /// What was found.
-        what: String,
+        /// A description of the damage.
+        detail: String,
     },
     /// Written by a newer Shardloom. Nothing was changed.
     #[error(
@@ -22,85 +21,66 @@ pub enum DbError {
         dir.display()
     )]
     NewerVersion {
-        /// The database's directory.
         dir: PathBuf,
-        /// The version it has.
         found: u32,
-        /// The newest version that this program reads.
+        /// The newest version that this build can read.
         known: u32,
     },
-    /// The directory holds another database.
+    /// The directory holds a database with a different name.
     #[error("{} contains database {found:?}, expected {expected:?}", dir.display())]
-    Foreign {
-        /// The directory.
-        dir: PathBuf,
-        /// The name it was to have.
-        expected: String,
-        /// The name it has.
-        found: String,
-    },
+    WrongDatabase { dir: PathBuf, expected: String, found: String },
     /// A file operation failed.
     #[error("cannot {step} {}", dir.display())]
     Io {
-        /// What failed, as a verb.
+        /// The failed operation, as a verb.
         step: &'static str,
-        /// The database's directory.
         dir: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// The disk has too little room for what is to be written. Nothing was changed, and it may be tried
-    /// again.
+    /// There is not enough disk space for the write. Nothing was changed, and the write can be retried.
     #[error("not enough disk space for {}", dir.display())]
-    NoRoom {
-        /// The database's directory.
-        dir: PathBuf,
-    },
+    NoSpace { dir: PathBuf },
     /// A value is too large. Nothing was changed.
     #[error("a value of {bytes} bytes is over the limit of {bytes_max}")]
-    TooLarge {
-        /// Its size.
-        bytes: usize,
-        /// The limit.
-        bytes_max: usize,
-    },
+    TooLarge { bytes: usize, bytes_max: usize },
     /// The name of a table is empty or has control characters.
     #[error("invalid table name {0:?}")]
     TableName(String),
 }
 
 impl DbError {
-    /// Whether the database must be removed and rebuilt.
+    /// Returns whether the database must be removed and rebuilt.
     pub fn is_damaged(&self) -> bool {
         matches!(self, DbError::Damaged { .. })
     }
 
-    /// Whether the disk was too full, and the same may succeed later.
-    pub fn is_no_room(&self) -> bool {
-        matches!(self, DbError::NoRoom { .. })
+    /// Returns whether the disk was too full, in which case a retry may succeed.
+    pub fn is_no_space(&self) -> bool {
+        matches!(self, DbError::NoSpace { .. })
     }
 
-    /// The code that the process is to end with where it cannot go on.
+    /// Returns the process exit code to use if this error is fatal.
     pub fn exit_code(&self) -> u8 {
         match self {
             DbError::Io { source, .. } if is_full(source) => EXIT_DISK_FULL,
-            DbError::NoRoom { .. } => EXIT_DISK_FULL,
-            DbError::Io { source, .. } => code_of(source),
+            DbError::NoSpace { .. } => EXIT_DISK_FULL,
+            DbError::Io { source, .. } => io_exit_code(source),
             DbError::NewerVersion { .. } => EXIT_NEWER_BUILD,
             _ => EXIT_DAMAGED,
         }
     }
 
-    /// What it says of a database that was to be copied: that a copy finds no room does the database no harm.
-    pub(crate) fn of_a_copy(self, dir: &Path) -> DbError {
+    /// Converts an error from copying the database in `dir`. Running out of space for the copy is retryable,
+    /// because the original is unharmed.
+    pub(crate) fn into_copy_error(self, dir: &Path) -> DbError {
         match self {
-            DbError::Io { source, .. } if is_full(&source) => DbError::NoRoom { dir: dir.to_path_buf() },
+            DbError::Io { source, .. } if is_full(&source) => DbError::NoSpace { dir: dir.to_path_buf() },
             error => error,
         }
     }
 
-    pub(crate) fn damaged(dir: &Path, what: impl Into<String>) -> DbError {
-        DbError::Damaged { dir: dir.to_path_buf(), what: what.into() }
+    pub(crate) fn damaged(dir: &Path, detail: impl Into<String>) -> DbError {
+        DbError::Damaged { dir: dir.to_path_buf(), detail: detail.into() }
     }
 
     pub(crate) fn io(step: &'static str, dir: &Path) -> impl FnOnce(io::Error) -> DbError {
@@ -114,7 +94,7 @@ impl DbError {
     }
 }
 
-/// Whether a file operation failed because there is no room.
+/// Returns whether a file operation failed because the disk is full.
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || error.to_string().contains("No space left on device")

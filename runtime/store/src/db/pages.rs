@@ -1,68 +1,68 @@
-//! The pages of sled's tree, as they stand in its log.
+//! Decodes the pages of sled's tree from its log.
 //!
 //! ```text
-//! node: next (number), merging child (number), merging (1), length of the prefix (1),
-//!       lowest key, key behind the highest, 0: leaf | 1: index (1),
-//!       how many (number), keys without the prefix, values | pages
-//! link: 0, key, value: set | 1, key: removed
-//!       | 2, child: merges | 3: has merged | 4: is merged into the page before
+//! node: next (varint), merging child (varint), merging (1), prefix length (1),
+//!       lower bound, upper bound (exclusive), 0: leaf | 1: index (1),
+//!       count (varint), keys without the prefix, values | pages
+//! link: 0, key, value: set | 1, key: remove
+//!       | 2, child: merge started | 3: merge finished | 4: merged into the previous page
 //! ```
 //!
-//! Keys and values have their length before them. An empty key behind the highest stands for no bound.
+//! Keys and values are length-prefixed. An empty upper bound means that the page is unbounded.
 
 use std::collections::BTreeMap;
 
-use super::sled_log::number;
+use super::sled_log::read_varint;
 
-/// A leaf of the tree: the rows from `lo` to before `hi`.
+/// A leaf of the tree, with the rows in `lo..hi`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Leaf {
     pub(super) lo: Vec<u8>,
     pub(super) hi: Vec<u8>,
     prefix_bytes: usize,
-    /// Rows by their whole keys.
+    /// Rows by full key.
     pub(super) rows: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-/// Reads bytes with their length before them.
-fn slice<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(number(from)?).ok()?;
-    let (found, rest) = from.split_at_checked(length)?;
-    *from = rest;
+/// Reads a length-prefixed byte string.
+fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(read_varint(input)?).ok()?;
+    let (found, rest) = input.split_at_checked(length)?;
+    *input = rest;
     Some(found)
 }
 
-/// Reads a node: none if it is not one, or an index.
-pub(super) fn leaf(mut body: &[u8]) -> Option<Leaf> {
-    let from = &mut body;
-    number(from)?;
-    number(from)?;
-    let ([_merging, prefix_bytes], rest) = from.split_first_chunk()?;
-    *from = rest;
-    let (lo, hi) = (slice(from)?, slice(from)?);
+/// Decodes a node. Returns `None` if it is malformed or an index node.
+pub(super) fn decode_leaf(mut body: &[u8]) -> Option<Leaf> {
+    let input = &mut body;
+    read_varint(input)?;
+    read_varint(input)?;
+    let ([_merging, prefix_bytes], rest) = input.split_first_chunk()?;
+    *input = rest;
+    let (lo, hi) = (read_bytes(input)?, read_bytes(input)?);
     let prefix = lo.get(..usize::from(*prefix_bytes))?;
-    let (0, rest) = from.split_first()? else { return None };
-    *from = rest;
-    let count = usize::try_from(number(from)?).ok().filter(|count| *count <= from.len())?;
-    let keys: Vec<&[u8]> = (0..count).map(|_| slice(from)).collect::<Option<_>>()?;
-    let values: Vec<&[u8]> = (0..count).map(|_| slice(from)).collect::<Option<_>>()?;
+    let (0, rest) = input.split_first()? else { return None };
+    *input = rest;
+    let count = usize::try_from(read_varint(input)?).ok().filter(|count| *count <= input.len())?;
+    let keys: Vec<&[u8]> = (0..count).map(|_| read_bytes(input)).collect::<Option<_>>()?;
+    let values: Vec<&[u8]> = (0..count).map(|_| read_bytes(input)).collect::<Option<_>>()?;
     let row = |(key, value): (&[u8], &[u8])| ([prefix, key].concat(), value.to_vec());
     let rows = keys.into_iter().zip(values).map(row).collect();
     Some(Leaf { lo: lo.to_vec(), hi: hi.to_vec(), prefix_bytes: prefix.len(), rows })
 }
 
 impl Leaf {
-    /// Applies a link to a leaf; what does not concern its rows changes nothing.
-    pub(super) fn change(&mut self, mut link: &[u8]) -> Option<()> {
-        let from = &mut link;
-        let (kind, rest) = from.split_first()?;
-        *from = rest;
+    /// Applies a link to the leaf. Ignores links that do not affect its rows.
+    pub(super) fn apply_link(&mut self, mut link: &[u8]) -> Option<()> {
+        let input = &mut link;
+        let (kind, rest) = input.split_first()?;
+        *input = rest;
         if *kind > 1 {
             return Some(());
         }
-        let key = [&self.lo[..self.prefix_bytes], slice(from)?].concat();
+        let key = [&self.lo[..self.prefix_bytes], read_bytes(input)?].concat();
         match kind {
-            0 => drop(self.rows.insert(key, slice(from)?.to_vec())),
+            0 => drop(self.rows.insert(key, read_bytes(input)?.to_vec())),
             _ => drop(self.rows.remove(&key)),
         }
         Some(())

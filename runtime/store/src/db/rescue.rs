@@ -1,9 +1,9 @@
-//! Reads the rows of a database that sled would damage further, or could not open, directly from its log and
-//! without changing anything.
+//! Reads rows directly from sled's log, without modifying it, for a database that sled cannot open or would
+//! damage further.
 //!
-//! A page is its newest complete node and the links after it. From a damaged message, the rows with a correct
-//! checksum of ours are used. Other rows are left out, since an earlier value of the page would be too old.
-//! The tally of a group says whether it is complete.
+//! A page consists of its newest complete node and the links after it. From a damaged message, only the rows
+//! that pass our own checksum are used. The other rows are omitted, because an earlier value from the page
+//! would be stale. A group's counters show whether the group is complete.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,105 +11,104 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::checks;
 use super::error::DbError;
+use super::is_intact;
 use super::pages::{self, Leaf};
-use super::sled_log::{Found, Kind, Message, Segment, Survey};
+use super::sled_log::{LogMessage, MessageKind, SegmentItem, SledLogScan, SledSegment};
 use super::summary::SUMMARY_KEY;
 
-/// A node or a link in the file.
+/// The location of a node or link in the file.
 #[derive(Clone, Copy, Debug)]
-struct Change {
-    at: u64,
+struct PageChange {
+    offset: u64,
     bytes: usize,
-    kind: Kind,
-    checks: bool,
+    kind: MessageKind,
+    crc_valid: bool,
 }
 
-/// A leaf whose rows count.
+/// A leaf whose rows are to be rescued.
 #[derive(Debug)]
-struct Known {
+struct RescuedLeaf {
     lo: Vec<u8>,
     hi: Vec<u8>,
-    changes: Vec<Change>,
-    /// Whether all its messages check.
-    whole: bool,
+    changes: Vec<PageChange>,
+    /// Whether all of its messages have valid checksums.
+    intact: bool,
 }
 
-/// What can be read of a damaged database.
+/// The readable parts of a damaged database.
 #[derive(Debug)]
-pub(super) struct Rescue {
+pub(super) struct DbRescue {
     file: File,
-    /// By their lowest keys; those that are whole do not overlap.
-    leaves: Vec<Known>,
-    /// Bytes of all rows.
+    /// Sorted by lowest key. Intact leaves do not overlap.
+    leaves: Vec<RescuedLeaf>,
+    /// The total size of the rows.
     pub(super) bytes: u64,
 }
 
-impl Rescue {
+impl DbRescue {
     /// Finds the leaves of the tree.
-    pub(super) fn find(file: File, length: usize, survey: &Survey) -> io::Result<Rescue> {
-        let mut pages: BTreeMap<u64, Vec<Change>> = BTreeMap::new();
-        let cut = survey.torn.unwrap_or(u64::MAX);
-        for (_, offset) in &survey.segments {
-            let Some(segment) = Segment::read(&file, *offset, length)? else { continue };
-            segment.walk(|found| {
-                let (Found::Message(message) | Found::Damage(_, Some(message))) = found else { return };
-                let Message { page, kind, at, body, checks, .. } = message;
-                let change = Change { at, bytes: body.len(), kind, checks };
+    pub(super) fn find_leaves(file: File, segment_bytes: usize, scan: &SledLogScan) -> io::Result<DbRescue> {
+        let mut pages: BTreeMap<u64, Vec<PageChange>> = BTreeMap::new();
+        let torn_lsn = scan.torn.unwrap_or(u64::MAX);
+        for (_, offset) in &scan.segments {
+            let Some(segment) = SledSegment::read(&file, *offset, segment_bytes)? else { continue };
+            segment.walk(|item| {
+                let (SegmentItem::Message(message) | SegmentItem::Damage(_, Some(message))) = item else {
+                    return;
+                };
+                let LogMessage { page, kind, body_offset: at, body, crc_valid: checks, .. } = message;
+                let change = PageChange { offset: at, bytes: body.len(), kind, crc_valid: checks };
                 match kind {
-                    _ if message.lsn >= cut => {}
-                    Kind::Free if checks => drop(pages.remove(&page)),
-                    Kind::Node if checks => drop(pages.insert(page, vec![change])),
-                    Kind::Node | Kind::Link => pages.entry(page).or_default().push(change),
+                    _ if message.lsn >= torn_lsn => {}
+                    MessageKind::Free if checks => drop(pages.remove(&page)),
+                    MessageKind::Node if checks => drop(pages.insert(page, vec![change])),
+                    MessageKind::Node | MessageKind::Link => pages.entry(page).or_default().push(change),
                     _ => {}
                 }
             });
         }
         let (mut leaves, mut bytes) = (Vec::new(), 0);
         for changes in pages.into_values() {
-            let Some(Leaf { lo, hi, rows, .. }) = read(&file, &changes)? else { continue };
+            let Some(Leaf { lo, hi, rows, .. }) = read_leaf(&file, &changes)? else { continue };
             bytes += rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
-            let whole = changes.iter().all(|change| change.checks);
-            leaves.push(Known { lo, hi, changes, whole });
+            let whole = changes.iter().all(|change| change.crc_valid);
+            leaves.push(RescuedLeaf { lo, hi, changes, intact: whole });
         }
         leaves.sort_by(|a, b| a.lo.cmp(&b.lo));
-        // A page that a split has created and nothing points to yet, or that was merged into the previous
-        // one. The previous page has its rows.
+        // Drop pages that a split created but nothing points to yet, and pages that were merged into their
+        // predecessor. The previous page has their rows.
         let mut end: Option<Vec<u8>> = Some(Vec::new());
         leaves.retain(|leaf| {
             let covered = end.as_ref().is_none_or(|end| leaf.lo < *end);
-            if leaf.whole && !covered {
+            if leaf.intact && !covered {
                 end = Some(leaf.hi.clone()).filter(|hi| !hi.is_empty());
             }
-            !leaf.whole || !covered
+            !leaf.intact || !covered
         });
-        Ok(Rescue { file, leaves, bytes })
+        Ok(DbRescue { file, leaves, bytes })
     }
 
-    /// Passes on every intact row, with the checksum before its value, and the summary too. Returns how many
-    /// rows are damaged.
-    ///
-    /// # Errors
-    /// The file in `dir` cannot be read, or `take` fails.
-    pub(super) fn rows(
+    /// Calls `visit` with every intact row, including the summary. Values still have their checksum prefix.
+    /// Returns the number of damaged rows.
+    pub(super) fn for_each_row(
         &self,
         dir: &Path,
-        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), DbError>,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), DbError>,
     ) -> Result<u64, DbError> {
-        let whole: Vec<&Known> = self.leaves.iter().filter(|leaf| leaf.whole).collect();
+        let intact: Vec<&RescuedLeaf> = self.leaves.iter().filter(|leaf| leaf.intact).collect();
         let is_covered = |key: &Vec<u8>| {
-            let before = whole.partition_point(|leaf| leaf.lo <= *key);
-            let leaf = before.checked_sub(1).map(|place| whole[place]);
+            let before = intact.partition_point(|leaf| leaf.lo <= *key);
+            let leaf = before.checked_sub(1).map(|position| intact[position]);
             leaf.is_some_and(|leaf| leaf.hi.is_empty() || *key < leaf.hi)
         };
         let mut lost = 0;
-        for known in &self.leaves {
-            let leaf = read(&self.file, &known.changes).map_err(DbError::io("read", dir))?;
+        for rescued in &self.leaves {
+            let leaf = read_leaf(&self.file, &rescued.changes).map_err(DbError::io("read", dir))?;
             let Some(leaf) = leaf else { continue };
             for (key, stored) in &leaf.rows {
-                match (known.whole || !is_covered(key), checks(key, stored)) {
-                    (true, true) => take(key, stored)?,
+                match (rescued.intact || !is_covered(key), is_intact(key, stored)) {
+                    (true, true) => visit(key, stored)?,
                     (true, false) => lost += 1,
                     (false, _) => {}
                 }
@@ -119,27 +118,27 @@ impl Rescue {
     }
 }
 
-/// The summary as it stood before a place in the log.
+/// Returns the newest summary written before the LSN `end`.
 pub(super) fn summary_before(
     file: &File,
-    length: usize,
-    survey: &Survey,
+    segment_bytes: usize,
+    scan: &SledLogScan,
     end: u64,
 ) -> io::Result<Option<Vec<u8>>> {
     let mut newest = None;
-    for (_, offset) in &survey.segments {
-        let Some(segment) = Segment::read(file, *offset, length)? else { continue };
-        segment.walk(|found| {
-            let Found::Message(message) = found else { return };
+    for (_, offset) in &scan.segments {
+        let Some(segment) = SledSegment::read(file, *offset, segment_bytes)? else { continue };
+        segment.walk(|item| {
+            let SegmentItem::Message(message) = item else { return };
             if message.lsn >= end {
                 return;
             }
             let leaf = match message.kind {
-                Kind::Node => pages::leaf(message.body),
-                // It belongs to the first leaf, whose keys have no prefix.
-                Kind::Link => {
+                MessageKind::Node => pages::decode_leaf(message.body),
+                // The summary is in the first leaf, whose keys have no prefix.
+                MessageKind::Link => {
                     let mut leaf = Leaf::default();
-                    leaf.change(message.body).map(|()| leaf)
+                    leaf.apply_link(message.body).map(|()| leaf)
                 }
                 _ => None,
             };
@@ -151,33 +150,33 @@ pub(super) fn summary_before(
     Ok(newest)
 }
 
-/// A leaf after all its changes; none, if it is not one.
-fn read(file: &File, changes: &[Change]) -> io::Result<Option<Leaf>> {
+/// Rebuilds a leaf from its changes. Returns `None` if the page is not a leaf.
+fn read_leaf(file: &File, changes: &[PageChange]) -> io::Result<Option<Leaf>> {
     let mut leaf: Option<Leaf> = None;
     for change in changes {
         let mut body = vec![0; change.bytes];
-        file.read_exact_at(&mut body, change.at)?;
+        file.read_exact_at(&mut body, change.offset)?;
         match (change.kind, &mut leaf) {
-            (Kind::Node, _) if change.checks => leaf = pages::leaf(&body),
-            (Kind::Node, before) => {
-                let Some(mut found) = pages::leaf(&body) else { continue };
+            (MessageKind::Node, _) if change.crc_valid => leaf = pages::decode_leaf(&body),
+            (MessageKind::Node, before) => {
+                let Some(mut found) = pages::decode_leaf(&body) else { continue };
                 let old = before.take().map(|before| before.rows).unwrap_or_default();
-                found.rows.retain(|key, stored| key == SUMMARY_KEY || checks(key, stored));
+                found.rows.retain(|key, stored| key == SUMMARY_KEY || is_intact(key, stored));
                 if let Some(summary) = found.rows.get_mut(SUMMARY_KEY)
-                    && !checks(SUMMARY_KEY, summary)
+                    && !is_intact(SUMMARY_KEY, summary)
                     && let Some(old) = old.get(SUMMARY_KEY)
                 {
                     summary.clone_from(old);
                 }
                 leaf = Some(found);
             }
-            (_, Some(known)) => {
-                let before = (!change.checks).then(|| known.clone());
-                let changed = known.change(&body);
-                let unsound = known.rows.iter().filter(|(key, stored)| !checks(key, stored));
-                let unsound: Vec<Vec<u8>> = unsound.map(|(key, _)| key.clone()).collect();
-                if let Some(mut before) = before.filter(|_| changed.is_none() || !unsound.is_empty()) {
-                    before.rows.retain(|key, _| key == SUMMARY_KEY || !unsound.contains(key));
+            (_, Some(current)) => {
+                let before = (!change.crc_valid).then(|| current.clone());
+                let changed = current.apply_link(&body);
+                let corrupt = current.rows.iter().filter(|(key, stored)| !is_intact(key, stored));
+                let corrupt: Vec<Vec<u8>> = corrupt.map(|(key, _)| key.clone()).collect();
+                if let Some(mut before) = before.filter(|_| changed.is_none() || !corrupt.is_empty()) {
+                    before.rows.retain(|key, _| key == SUMMARY_KEY || !corrupt.contains(key));
                     leaf = Some(before);
                 }
             }

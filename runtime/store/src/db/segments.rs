@@ -1,29 +1,25 @@
-//! Databases with segments that are too small: early builds created them with sled's default. They are
-//! replaced by copies.
+//! Migrates databases that early builds created with sled's default segment size, which is too small.
 
 use std::fs;
 use std::path::Path;
 
-use super::copying::{Old, copy, replace};
-use super::engine::open_when_free;
+use super::engine::open_when_unlocked;
 use super::error::DbError;
+use super::replacement::{OldDbAction, copy_rows, replace};
 
-/// What sled notes of a database with segments of its own default.
-const SMALL_BYTES: usize = 512 << 10;
-const SMALL_NOTE: &[u8] = b"segment_size: 524288\n";
-/// The file with that note.
-const NOTES_FILE: &str = "conf";
+/// sled's default segment size, and the line that records it in a database's configuration.
+const SMALL_SEGMENT_BYTES: usize = 512 << 10;
+const SMALL_SEGMENT_CONFIG: &[u8] = b"segment_size: 524288\n";
+/// The name of sled's configuration file.
+const CONFIG_FILE: &str = "conf";
 
-/// Replaces a database with small segments, as early builds created it, by one with large segments. The copy
-/// is made in `draft`. Blocks on the disk.
-///
-/// # Errors
-/// The disk fails or has no space for the copy; the database is as it was.
-pub(super) fn widen(dir: &Path, draft: &Path) -> Result<(), DbError> {
-    if !fs::read(dir.join(NOTES_FILE)).is_ok_and(|notes| notes.starts_with(SMALL_NOTE)) {
+/// Replaces a database that has small segments with a copy that has large ones. The copy is built in
+/// `staging`. Blocks on disk I/O. Leaves the database unchanged on error.
+pub(super) fn migrate(dir: &Path, staging: &Path) -> Result<(), DbError> {
+    if !fs::read(dir.join(CONFIG_FILE)).is_ok_and(|config| config.starts_with(SMALL_SEGMENT_CONFIG)) {
         return Ok(());
     }
     tracing::info!(dir = %dir.display(), "migrating database to larger segments");
-    let old = open_when_free(dir, SMALL_BYTES)?;
-    replace(dir, draft, Old::Remove, |new| copy(dir, &old, new)).map(drop)
+    let old = open_when_unlocked(dir, SMALL_SEGMENT_BYTES)?;
+    replace(dir, staging, OldDbAction::Remove, |new| copy_rows(dir, &old, new)).map(drop)
 }

@@ -1,4 +1,4 @@
-//! What the handles and the writer share.
+//! State shared by the log's handles and its writer thread.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,123 +7,124 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
-use super::entries::Place;
+use super::entries::RecordLocation;
 use super::error::WalError;
-use super::index::Index;
-use super::record::{Line, Record};
+use super::index::WalIndex;
+use super::record::{DiskRecord, Record};
 use super::segment::Segment;
-use super::ticket::{Progress, Reached, Ticket, WriteSeq};
+use super::ticket::{DurabilityState, WalProgress, WriteSeq, WriteTicket};
 use super::{WalOptions, WalStats};
 
-/// A record that is on its way to the disk, and where the index says that it is.
-pub(crate) type Moving = (Line, Place);
+/// A record waiting to be written, and its current location in the index.
+pub(crate) type PendingRecord = (DiskRecord, RecordLocation);
 
-/// Where a submission may go when there is no room for the next segment.
+/// The space that a submission may use when the next segment cannot be allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Room {
-    /// Nowhere, if it holds entries.
-    Ample,
-    /// Into the rest of the current segment.
+pub(crate) enum SpaceAccess {
+    /// Submissions that contain entries are rejected.
+    Normal,
+    /// The submission may use the rest of the active segment.
     Reserve,
 }
 
 #[derive(Debug)]
-pub(crate) struct Core {
+pub(crate) struct WalCore {
     pub(crate) dir: Arc<Path>,
     pub(crate) options: WalOptions,
-    /// Bytes that may still be queued.
-    pub(crate) room: Semaphore,
-    pub(crate) reached: watch::Sender<Reached>,
+    /// One permit for each byte that may still be queued.
+    pub(crate) queue_permits: Semaphore,
+    pub(crate) durability: watch::Sender<DurabilityState>,
     /// The writer waits here for work.
     pub(crate) wake: Condvar,
-    state: Mutex<State>,
+    state: Mutex<WalState>,
 }
 
 #[derive(Debug)]
-pub(crate) struct State {
-    pub(crate) index: Index,
+pub(crate) struct WalState {
+    pub(crate) index: WalIndex,
     pub(crate) segments: BTreeMap<u32, Arc<Segment>>,
-    pub(crate) queue: Vec<Moving>,
+    pub(crate) queue: Vec<PendingRecord>,
     pub(crate) queue_cost: usize,
     pub(crate) submitted: WriteSeq,
     pub(crate) closing: bool,
-    pub(crate) ended: Option<WalError>,
-    /// There is no space for the next segment: entries are refused, records that may free space are not.
+    pub(crate) stop_reason: Option<WalError>,
+    /// There is no space for the next segment. Entries are rejected, but records that may free space are
+    /// accepted.
     pub(crate) disk_full: bool,
-    /// Bytes that fit the open segment.
-    pub(crate) room: u64,
+    /// Free bytes in the active segment.
+    pub(crate) segment_free_bytes: u64,
     pub(crate) stats: WalStats,
-    /// The writer wants to be woken when this many records are queued.
+    /// The queue length at which to wake the writer.
     pub(crate) wake_at: usize,
     next_number: u64,
 }
 
-impl State {
+impl WalState {
     /// Applies a record and queues it.
-    pub(crate) fn queue(&mut self, line: Line) {
+    pub(crate) fn queue(&mut self, record: DiskRecord) {
         self.next_number += 1;
-        let place = Place::Queued(self.next_number);
-        let applied = self.index.apply(&line, place);
+        let location = RecordLocation::Queued(self.next_number);
+        let applied = self.index.apply(&record, location);
         debug_assert!(applied, "the record was checked before");
-        self.queue.push((line, place));
+        self.queue.push((record, location));
     }
 }
 
-impl Core {
+impl WalCore {
     pub(crate) fn new(
         dir: &Path,
         options: WalOptions,
-        index: Index,
+        index: WalIndex,
         segments: BTreeMap<u32, Arc<Segment>>,
-    ) -> Core {
-        let state = State {
+    ) -> WalCore {
+        let state = WalState {
             index,
             segments,
             queue: Vec::new(),
             queue_cost: 0,
             submitted: WriteSeq(0),
             closing: false,
-            ended: None,
+            stop_reason: None,
             disk_full: false,
-            room: 0,
+            segment_free_bytes: 0,
             stats: WalStats::default(),
             wake_at: usize::MAX,
             next_number: 0,
         };
-        Core {
+        WalCore {
             dir: Arc::from(dir),
-            room: Semaphore::new(options.queue_bytes_max),
-            reached: watch::Sender::new(Reached::Durable(WriteSeq(0))),
+            queue_permits: Semaphore::new(options.queue_bytes_max),
+            durability: watch::Sender::new(DurabilityState::Durable(WriteSeq(0))),
             wake: Condvar::new(),
             state: Mutex::new(state),
             options,
         }
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, WalState> {
         self.state.lock().expect("no code panics while it holds the log's state")
     }
 
-    /// Lets the writer sleep until this many records are queued, the log is being closed, or the time is up.
+    /// Blocks the writer until `records` are queued, the log is closing, or the timeout expires.
     pub(crate) fn sleep<'a>(
         &self,
-        mut state: MutexGuard<'a, State>,
+        mut state: MutexGuard<'a, WalState>,
         records: usize,
-        time: Duration,
-    ) -> MutexGuard<'a, State> {
+        timeout: Duration,
+    ) -> MutexGuard<'a, WalState> {
         state.wake_at = records;
         let (mut state, _) =
-            self.wake.wait_timeout(state, time).expect("no code panics while it holds the log's state");
-        // Awake, it looks for itself.
+            self.wake.wait_timeout(state, timeout).expect("no code panics while it holds the log's state");
+        // While awake, the writer checks the queue itself.
         state.wake_at = usize::MAX;
         state
     }
 
-    pub(crate) fn progress(&self) -> Progress {
-        Progress::new(self.reached.subscribe())
+    pub(crate) fn progress(&self) -> WalProgress {
+        WalProgress::new(self.durability.subscribe())
     }
 
-    /// The cost of a submission, if it is within the limit.
+    /// Returns the cost of a submission. Fails if it exceeds the queue limit.
     pub(crate) fn cost(&self, records: &[Record]) -> Result<u32, WalError> {
         let (bytes, bytes_max) = (records.iter().map(Record::cost).sum(), self.options.queue_bytes_max);
         match u32::try_from(bytes) {
@@ -132,17 +133,22 @@ impl Core {
         }
     }
 
-    /// Queues records for which there is room.
-    pub(crate) fn enqueue(&self, records: Vec<Record>, cost: u32, room: Room) -> Result<Ticket, WalError> {
+    /// Queues records for which the caller holds queue permits.
+    pub(crate) fn enqueue(
+        &self,
+        records: Vec<Record>,
+        cost: u32,
+        access: SpaceAccess,
+    ) -> Result<WriteTicket, WalError> {
         let mut state = self.lock();
-        if let Some(why) = &state.ended {
-            return Err(why.clone());
+        if let Some(error) = &state.stop_reason {
+            return Err(error.clone());
         }
         if state.closing {
             return Err(WalError::Closed);
         }
-        let refusing = state.disk_full && room == Room::Ample;
-        if refusing && records.iter().any(|record| matches!(record, Record::Append { .. })) {
+        let rejecting = state.disk_full && access == SpaceAccess::Normal;
+        if rejecting && records.iter().any(|record| matches!(record, Record::Append { .. })) {
             return Err(WalError::DiskFull { dir: self.dir.to_path_buf(), fatal: false });
         }
         state.index.check(&records)?;
@@ -151,31 +157,31 @@ impl Core {
             state.queue_cost += cost as usize;
         }
         for record in records {
-            state.queue(Line::from(record));
+            state.queue(DiskRecord::from(record));
         }
         let (seq, wake) = (state.submitted, state.queue.len() >= state.wake_at);
         drop(state);
         if wake {
             self.wake.notify_one();
         }
-        Ok(Ticket::new(seq, self.progress()))
+        Ok(WriteTicket::new(seq, self.progress()))
     }
 
-    /// Why nothing more can be submitted.
-    pub(crate) fn why_ended(&self) -> WalError {
-        self.lock().ended.clone().unwrap_or(WalError::Closed)
+    /// Returns the reason that the log no longer accepts submissions.
+    pub(crate) fn stop_reason(&self) -> WalError {
+        self.lock().stop_reason.clone().unwrap_or(WalError::Closed)
     }
 
-    /// Ends the log: current and later callers get `why`.
-    pub(crate) fn end(&self, why: WalError) {
+    /// Stops the log. Current and future callers get `error`.
+    pub(crate) fn stop(&self, error: WalError) {
         let mut state = self.lock();
         state.queue.clear();
-        state.ended = Some(why.clone());
+        state.stop_reason = Some(error.clone());
         drop(state);
-        self.room.close();
-        self.reached.send_modify(|reached| {
-            if let Reached::Durable(seq) = *reached {
-                *reached = Reached::Ended(seq, why);
+        self.queue_permits.close();
+        self.durability.send_modify(|durability| {
+            if let DurabilityState::Durable(seq) = *durability {
+                *durability = DurabilityState::Stopped(seq, error);
             }
         });
     }

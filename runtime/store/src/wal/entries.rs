@@ -1,101 +1,100 @@
-//! One log in memory: where each of its entries lies, and the newest payloads.
+//! The in-memory index of one log: the location of each entry, and the newest payloads.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::record::RECORD_HEAD;
+use super::record::RECORD_HEADER_BYTES;
 
-/// Where a record lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
-    /// Not seen yet: while segments are replayed, the entry may come later, carried over from a deleted
-    /// segment.
+pub(crate) enum RecordLocation {
+    /// Not seen yet. During replay, the entry may appear later, relocated from a deleted segment.
     Hole,
-    /// On its way to the disk, under this number.
+    /// Waiting to be written, under this queue number.
     Queued(u64),
-    /// On the disk.
-    Disk(DiskPlace),
+    Disk(DiskLocation),
 }
 
-/// A record on the disk.
+/// The location of a record on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DiskPlace {
+pub(crate) struct DiskLocation {
     pub(crate) segment: u32,
     pub(crate) offset: u32,
     pub(crate) bytes: u32,
 }
 
-/// The entries of one log: `base + 1 ..= base + places.len()`.
+/// The entries of one log: `base + 1 ..= base + locations.len()`.
 #[derive(Debug)]
-pub(crate) struct Entries {
+pub(crate) struct LogEntries {
     base: u64,
-    base_place: Place,
-    places: VecDeque<Place>,
-    /// The payloads of the last entries; every entry that is not on the disk is among them.
+    base_location: RecordLocation,
+    locations: VecDeque<RecordLocation>,
+    /// The payloads of the newest entries, including every entry that is not on disk yet.
     cached: VecDeque<Bytes>,
-    /// Bytes of all entries, as they are on the disk.
+    /// The total on-disk size of the entries.
     bytes: u64,
 }
 
-/// The bytes that an entry takes on the disk.
-fn disk_bytes(place: Place, payload: Option<&Bytes>) -> u64 {
-    match place {
-        Place::Hole => 0,
-        Place::Disk(at) => u64::from(at.bytes),
-        Place::Queued(_) => payload.map_or(0, |payload| (RECORD_HEAD + payload.len()) as u64),
+/// Returns the on-disk size of an entry.
+fn disk_bytes(location: RecordLocation, payload: Option<&Bytes>) -> u64 {
+    match location {
+        RecordLocation::Hole => 0,
+        RecordLocation::Disk(at) => u64::from(at.bytes),
+        RecordLocation::Queued(_) => {
+            payload.map_or(0, |payload| (RECORD_HEADER_BYTES + payload.len()) as u64)
+        }
     }
 }
 
-impl Entries {
-    pub(crate) fn new(base: u64, base_place: Place) -> Entries {
-        Entries { base, base_place, places: VecDeque::new(), cached: VecDeque::new(), bytes: 0 }
+impl LogEntries {
+    pub(crate) fn new(base: u64, base_location: RecordLocation) -> LogEntries {
+        LogEntries { base, base_location, locations: VecDeque::new(), cached: VecDeque::new(), bytes: 0 }
     }
 
-    /// The last index that is given up.
+    /// Returns the last purged index.
     pub(crate) fn base(&self) -> u64 {
         self.base
     }
 
-    /// The last index; the base, if there are no entries.
+    /// Returns the last index, or the base if there are no entries.
     pub(crate) fn last(&self) -> u64 {
-        self.base + self.places.len() as u64
+        self.base + self.locations.len() as u64
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.locations.is_empty()
     }
 
-    /// The record that tells the base.
-    pub(crate) fn base_place(&self) -> Place {
-        self.base_place
+    /// Returns the location of the record that defines the base.
+    pub(crate) fn base_location(&self) -> RecordLocation {
+        self.base_location
     }
 
-    pub(crate) fn place_base(&mut self, place: Place) -> Place {
-        std::mem::replace(&mut self.base_place, place)
+    pub(crate) fn replace_base_location(&mut self, location: RecordLocation) -> RecordLocation {
+        std::mem::replace(&mut self.base_location, location)
     }
 
     pub(crate) fn first_hole(&self) -> Option<u64> {
-        let at = self.places.iter().position(|place| *place == Place::Hole)?;
+        let at = self.locations.iter().position(|location| *location == RecordLocation::Hole)?;
         Some(self.base + 1 + at as u64)
     }
 
     fn slot(&self, index: u64) -> Option<usize> {
         let slot = usize::try_from(index.checked_sub(self.base + 1)?).ok()?;
-        (slot < self.places.len()).then_some(slot)
+        (slot < self.locations.len()).then_some(slot)
     }
 
-    pub(crate) fn place(&self, index: u64) -> Option<Place> {
-        Some(self.places[self.slot(index)?])
+    pub(crate) fn location(&self, index: u64) -> Option<RecordLocation> {
+        Some(self.locations[self.slot(index)?])
     }
 
-    /// Puts an existing entry elsewhere; the place where it was.
-    pub(crate) fn replace(&mut self, index: u64, place: Place) -> Option<Place> {
+    /// Sets the location of an existing entry, and returns its old location.
+    pub(crate) fn replace(&mut self, index: u64, location: RecordLocation) -> Option<RecordLocation> {
         let slot = self.slot(index)?;
-        let old = std::mem::replace(&mut self.places[slot], place);
+        let old = std::mem::replace(&mut self.locations[slot], location);
         // A queued entry is already counted with the size that it has on disk.
-        if !matches!(old, Place::Queued(_)) {
-            self.bytes = self.bytes - disk_bytes(old, None) + disk_bytes(place, None);
+        if !matches!(old, RecordLocation::Queued(_)) {
+            self.bytes = self.bytes - disk_bytes(old, None) + disk_bytes(location, None);
         }
         Some(old)
     }
@@ -103,86 +102,86 @@ impl Entries {
     /// Adds holes at the end, up to and including `index`.
     pub(crate) fn extend_to(&mut self, index: u64) {
         while self.last() < index {
-            self.places.push_back(Place::Hole);
+            self.locations.push_back(RecordLocation::Hole);
         }
     }
 
-    /// Adds holes at the front, so that `base` is given up and what follows is not.
+    /// Lowers the base to `base` by adding holes at the front.
     pub(crate) fn lower_base(&mut self, base: u64) {
         while self.base > base {
-            self.places.push_front(Place::Hole);
+            self.locations.push_front(RecordLocation::Hole);
             self.base -= 1;
         }
     }
 
-    /// Adds the next entry, and its payload if it is to be cached.
-    pub(crate) fn push(&mut self, place: Place, payload: Option<Bytes>) {
-        self.bytes += disk_bytes(place, payload.as_ref());
-        self.places.push_back(place);
+    /// Appends an entry, and caches its payload if one is given.
+    pub(crate) fn push(&mut self, location: RecordLocation, payload: Option<Bytes>) {
+        self.bytes += disk_bytes(location, payload.as_ref());
+        self.locations.push_back(location);
         self.cached.extend(payload);
     }
 
-    /// Takes the last entry off; its place, and the payload if that was in memory.
-    pub(crate) fn pop_last(&mut self) -> Option<(Place, Option<Bytes>)> {
-        let place = self.places.pop_back()?;
+    /// Removes the last entry. Returns its location, and its payload if cached.
+    pub(crate) fn pop_last(&mut self) -> Option<(RecordLocation, Option<Bytes>)> {
+        let location = self.locations.pop_back()?;
         let payload = self.cached.pop_back();
-        self.bytes -= disk_bytes(place, payload.as_ref());
-        Some((place, payload))
+        self.bytes -= disk_bytes(location, payload.as_ref());
+        Some((location, payload))
     }
 
-    /// Takes the first entry off, and raises the base.
-    pub(crate) fn pop_first(&mut self) -> Option<(Place, Option<Bytes>)> {
-        let place = self.places.pop_front()?;
+    /// Removes the first entry and raises the base.
+    pub(crate) fn pop_first(&mut self) -> Option<(RecordLocation, Option<Bytes>)> {
+        let location = self.locations.pop_front()?;
         self.base += 1;
-        let payload = if self.cached.len() > self.places.len() { self.cached.pop_front() } else { None };
-        self.bytes -= disk_bytes(place, payload.as_ref());
-        Some((place, payload))
+        let payload = if self.cached.len() > self.locations.len() { self.cached.pop_front() } else { None };
+        self.bytes -= disk_bytes(location, payload.as_ref());
+        Some((location, payload))
     }
 
-    /// The last entry to drop so that the others take at most this many bytes; the base, if they do already.
-    pub(crate) fn beyond(&self, bytes_max: u64) -> u64 {
+    /// Returns the index to purge up to so that the remaining entries take at most `bytes_max`. Returns the
+    /// base if they already fit.
+    pub(crate) fn purge_index_to_fit(&self, bytes_max: u64) -> u64 {
         let (mut bytes, mut index) = (self.bytes, self.base);
-        for place in &self.places {
+        for location in &self.locations {
             if bytes <= bytes_max {
                 break;
             }
-            // Entries that are not on the disk yet are new, and small compared with this limit.
-            bytes -= disk_bytes(*place, None);
+            // Entries that are not on disk yet are new, and small compared with this limit.
+            bytes -= disk_bytes(*location, None);
             index += 1;
         }
         index
     }
 
-    /// The last entry that lies in a segment, from the first on.
+    /// Returns the last index of the leading run of entries that are in `segment`.
     pub(crate) fn last_in(&self, segment: u32) -> Option<u64> {
-        let there = |place: &&Place| matches!(place, Place::Disk(at) if at.segment == segment);
-        let count = self.places.iter().take_while(there).count() as u64;
+        let is_in_segment = |location: &&RecordLocation| matches!(location, RecordLocation::Disk(at) if at.segment == segment);
+        let count = self.locations.iter().take_while(is_in_segment).count() as u64;
         (count > 0).then(|| self.base + count)
     }
 
     /// Moves the base of an empty log.
     pub(crate) fn rebase(&mut self, base: u64) {
-        debug_assert!(self.places.is_empty(), "entries would change their indices");
+        debug_assert!(self.locations.is_empty(), "entries would change their indices");
         self.base = base;
     }
 
-    /// The payload of an entry, if it is in memory.
+    /// Returns the payload of an entry, if it is cached.
     pub(crate) fn cached(&self, index: u64) -> Option<&Bytes> {
         let slot = self.slot(index)?;
-        self.cached.get(slot.checked_sub(self.places.len() - self.cached.len())?)
+        self.cached.get(slot.checked_sub(self.locations.len() - self.cached.len())?)
     }
 
-    /// Drops the oldest payload in memory if its entry is on the disk and not above `index`; its bytes.
+    /// Evicts the oldest cached payload if its entry is on disk and not above `index`. Returns its size.
     pub(crate) fn evict_upto(&mut self, index: u64) -> Option<usize> {
-        let slot = self.places.len() - self.cached.len();
+        let slot = self.locations.len() - self.cached.len();
         let oldest = self.base + 1 + slot as u64;
-        if oldest > index || !matches!(self.places.get(slot), Some(Place::Disk(_))) {
+        if oldest > index || !matches!(self.locations.get(slot), Some(RecordLocation::Disk(_))) {
             return None;
         }
         self.cached.pop_front().map(|payload| payload.len())
     }
 
-    /// Whether the payload of an entry is in memory.
     pub(crate) fn is_cached(&self, index: u64) -> bool {
         self.cached(index).is_some()
     }

@@ -1,78 +1,82 @@
-//! What the log holds, in memory: every log, every register, and how much of each segment is still needed.
+//! The in-memory index of the write-ahead log: all logs and registers, and the live data in each segment.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::entries::{DiskPlace, Entries, Place};
+use super::entries::{DiskLocation, LogEntries, RecordLocation};
 use super::error::WalError;
-use super::record::{Kind, Line, LogId, RECORD_HEAD, Record};
+use super::record::{DiskRecord, LogId, RECORD_HEADER_BYTES, Record, RecordKind};
 
 /// A small durable value.
 #[derive(Debug)]
 struct Register {
     value: Bytes,
-    place: Place,
+    location: RecordLocation,
 }
 
-/// How much of a segment is still needed.
+/// The amount of live data in a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Usage {
+pub(crate) struct SegmentUsage {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
 }
 
-/// Where a reader finds an entry.
+/// The source from which to read an entry.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum EntrySource {
     Memory(Bytes),
-    Disk(DiskPlace),
+    Disk(DiskLocation),
 }
 
 /// All logs and registers, as of the last submission.
 #[derive(Debug, Default)]
-pub(crate) struct Index {
-    logs: BTreeMap<u64, Entries>,
+pub(crate) struct WalIndex {
+    logs: BTreeMap<u64, LogEntries>,
     registers: BTreeMap<u64, Register>,
-    usage: BTreeMap<u32, Usage>,
+    usage: BTreeMap<u32, SegmentUsage>,
     cached_bytes: usize,
     cached_payloads: usize,
-    /// Log and index of what was cached, oldest first; some of it may be gone.
+    /// The log and index of each cached entry, oldest first. May include entries that are no longer cached.
     cached_order: VecDeque<(u64, u64)>,
 }
 
-/// Stale notes about cached entries are swept out when there are this many more of them than entries.
-const STALE_NOTES_MAX: usize = 4096;
+/// The number of stale items tolerated in `cached_order`, beyond one for each cached entry.
+const STALE_CACHE_KEYS_MAX: usize = 4096;
 
-impl Index {
-    /// Whether the records may be applied, one after another.
+impl WalIndex {
+    /// Checks that the records can be applied in order.
     pub(crate) fn check(&self, records: &[Record]) -> Result<(), WalError> {
-        // First given-up index and last index of the logs that these records change.
+        // The base and last index of each log that these records change.
         let mut changed: BTreeMap<LogId, Option<(u64, u64)>> = BTreeMap::new();
         for record in records {
             let bounds = |log: &LogId| self.logs.get(&log.0).map(|entries| (entries.base(), entries.last()));
             match record {
                 Record::Append { log, index, .. } => {
-                    let now = changed.entry(*log).or_insert_with(|| bounds(log));
-                    let (base, last) = now.unwrap_or((index.saturating_sub(1), index.saturating_sub(1)));
+                    let current = changed.entry(*log).or_insert_with(|| bounds(log));
+                    let (base, last) = current.unwrap_or((index.saturating_sub(1), index.saturating_sub(1)));
                     if *index != last + 1 {
                         return Err(WalError::OutOfOrder { log: *log, index: *index, expected: last + 1 });
                     }
-                    *now = Some((base, *index));
+                    *current = Some((base, *index));
                 }
                 Record::Truncate { log, from } => {
-                    let now = changed.entry(*log).or_insert_with(|| bounds(log));
-                    let Some((base, last)) = now else { continue };
+                    let current = changed.entry(*log).or_insert_with(|| bounds(log));
+                    let Some((base, last)) = current else { continue };
                     if *from <= *base {
-                        return Err(WalError::CutBelowHead { log: *log, from: *from, first: *base + 1 });
+                        return Err(WalError::TruncateBelowFirst {
+                            log: *log,
+                            from: *from,
+                            first: *base + 1,
+                        });
                     }
                     *last = (*last).min(from - 1);
                 }
                 Record::Purge { log, upto } => {
-                    let now = changed.entry(*log).or_insert_with(|| bounds(log));
-                    let (base, last) = now.unwrap_or((*upto, *upto));
-                    *now = Some((base.max(*upto), last.max(*upto)));
+                    let current = changed.entry(*log).or_insert_with(|| bounds(log));
+                    let (base, last) = current.unwrap_or((*upto, *upto));
+                    *current = Some((base.max(*upto), last.max(*upto)));
                 }
                 Record::Drop { log } => {
                     changed.insert(*log, None);
@@ -87,126 +91,130 @@ impl Index {
         Ok(())
     }
 
-    /// Applies a record that lies at `place`; false if it cannot follow what was applied before.
-    pub(crate) fn apply(&mut self, line: &Line, place: Place) -> bool {
-        match line.kind {
-            Kind::Append => return self.append(line, place),
-            Kind::Carry => self.carry(line, place),
-            Kind::Base => return self.base(line, place),
-            Kind::Truncate => self.truncate(line.key, line.index),
-            Kind::Purge => self.purge(line.key, line.index, place),
-            Kind::Drop => self.drop_log(line.key),
-            Kind::Set => {
-                let register = Register { value: line.payload.clone(), place };
-                let old = self.registers.insert(line.key, register);
-                self.hold(place, line.disk_bytes());
+    /// Applies a record stored at `location`. Returns false if it is inconsistent with earlier records.
+    pub(crate) fn apply(&mut self, record: &DiskRecord, location: RecordLocation) -> bool {
+        match record.kind {
+            RecordKind::Append => return self.append(record, location),
+            RecordKind::Relocated => self.apply_relocated(record, location),
+            RecordKind::Base => return self.apply_base(record, location),
+            RecordKind::Truncate => self.truncate(record.key, record.index),
+            RecordKind::Purge => self.purge(record.key, record.index, location),
+            RecordKind::Drop => self.drop_log(record.key),
+            RecordKind::Set => {
+                let register = Register { value: record.payload.clone(), location };
+                let old = self.registers.insert(record.key, register);
+                self.retain(location, record.disk_bytes());
                 self.release_register(old);
             }
-            Kind::Clear => {
-                let old = self.registers.remove(&line.key);
+            RecordKind::Clear => {
+                let old = self.registers.remove(&record.key);
                 self.release_register(old);
             }
         }
         true
     }
 
-    fn append(&mut self, line: &Line, place: Place) -> bool {
-        let Some(base) = line.index.checked_sub(1) else { return false };
-        let new = !self.logs.contains_key(&line.key);
-        let entries = self.logs.entry(line.key).or_insert_with(|| Entries::new(base, place));
-        if line.index <= entries.last() {
+    fn append(&mut self, record: &DiskRecord, location: RecordLocation) -> bool {
+        let Some(base) = record.index.checked_sub(1) else { return false };
+        let new = !self.logs.contains_key(&record.key);
+        let entries = self.logs.entry(record.key).or_insert_with(|| LogEntries::new(base, location));
+        if record.index <= entries.last() {
             return false;
         }
         entries.extend_to(base);
-        let cache = matches!(place, Place::Queued(_));
-        entries.push(place, cache.then(|| line.payload.clone()));
+        let cache = matches!(location, RecordLocation::Queued(_));
+        entries.push(location, cache.then(|| record.payload.clone()));
         if cache {
-            self.cached_bytes += line.payload.len();
+            self.cached_bytes += record.payload.len();
             self.cached_payloads += 1;
-            self.cached_order.push_back((line.key, line.index));
+            self.cached_order.push_back((record.key, record.index));
         }
-        self.hold(place, line.disk_bytes());
+        self.retain(location, record.disk_bytes());
         if new {
-            self.hold(place, RECORD_HEAD);
+            self.retain(location, RECORD_HEADER_BYTES);
         }
         true
     }
 
-    /// An entry again, from a segment that may be deleted: seen only while segments are replayed.
-    fn carry(&mut self, line: &Line, place: Place) {
-        let base = line.index.saturating_sub(1);
-        let new = !self.logs.contains_key(&line.key);
-        let entries = self.logs.entry(line.key).or_insert_with(|| Entries::new(base, place));
+    /// Applies an entry that was relocated from a segment that may have been deleted. Only called during
+    /// replay.
+    fn apply_relocated(&mut self, record: &DiskRecord, location: RecordLocation) {
+        let base = record.index.saturating_sub(1);
+        let new = !self.logs.contains_key(&record.key);
+        let entries = self.logs.entry(record.key).or_insert_with(|| LogEntries::new(base, location));
         entries.lower_base(entries.base().min(base));
-        entries.extend_to(line.index);
-        let old = entries.replace(line.index, place);
-        self.hold(place, line.disk_bytes());
-        self.release(old.unwrap_or(Place::Hole));
+        entries.extend_to(record.index);
+        let old = entries.replace(record.index, location);
+        self.retain(location, record.disk_bytes());
+        self.release(old.unwrap_or(RecordLocation::Hole));
         if new {
-            self.hold(place, RECORD_HEAD);
+            self.retain(location, RECORD_HEADER_BYTES);
         }
     }
 
-    /// The base of a log again: seen only while segments are replayed.
-    fn base(&mut self, line: &Line, place: Place) -> bool {
-        let entries = self.logs.entry(line.key).or_insert_with(|| Entries::new(line.index, Place::Hole));
-        if entries.base() < line.index {
+    /// Applies a relocated base of a log. Only called during replay.
+    fn apply_base(&mut self, record: &DiskRecord, location: RecordLocation) -> bool {
+        let entries = self
+            .logs
+            .entry(record.key)
+            .or_insert_with(|| LogEntries::new(record.index, RecordLocation::Hole));
+        if entries.base() < record.index {
             return false;
         }
-        entries.lower_base(line.index);
-        let old = entries.place_base(place);
-        self.hold(place, RECORD_HEAD);
+        entries.lower_base(record.index);
+        let old = entries.replace_base_location(location);
+        self.retain(location, RECORD_HEADER_BYTES);
         self.release_base(old);
         true
     }
 
     fn truncate(&mut self, key: u64, from: u64) {
         let Some(entries) = self.logs.get_mut(&key) else { return };
-        let mut gone = Vec::new();
-        // Indexes start at 1. A cut from 0 would never end.
+        let mut removed = Vec::new();
+        // Indexes start at 1. Truncating from 0 would loop forever.
         while entries.last() >= from.max(1) {
             match entries.pop_last() {
-                Some(entry) => gone.push(entry),
-                // Replayed without the deleted segments that held the entries between.
+                Some(entry) => removed.push(entry),
+                // During replay, the entries in between were in segments that have been deleted.
                 None => entries.rebase(from.saturating_sub(1)),
             }
         }
-        self.forget(gone);
+        self.release_entries(removed);
     }
 
-    fn purge(&mut self, key: u64, upto: u64, place: Place) {
+    fn purge(&mut self, key: u64, upto: u64, location: RecordLocation) {
         let new = !self.logs.contains_key(&key);
-        let entries = self.logs.entry(key).or_insert_with(|| Entries::new(upto, Place::Hole));
+        let entries = self.logs.entry(key).or_insert_with(|| LogEntries::new(upto, RecordLocation::Hole));
         if upto <= entries.base() && !new {
             return;
         }
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         while entries.base() < upto {
             match entries.pop_first() {
-                Some(entry) => gone.push(entry),
+                Some(entry) => removed.push(entry),
                 None => entries.rebase(upto),
             }
         }
-        let old = entries.place_base(place);
-        self.hold(place, RECORD_HEAD);
+        let old = entries.replace_base_location(location);
+        self.retain(location, RECORD_HEADER_BYTES);
         self.release_base(old);
-        self.forget(gone);
+        self.release_entries(removed);
     }
 
     fn drop_log(&mut self, key: u64) {
         let Some(mut entries) = self.logs.remove(&key) else { return };
-        self.release_base(entries.base_place());
-        let mut gone = Vec::new();
+        self.release_base(entries.base_location());
+        let mut removed = Vec::new();
         while let Some(entry) = entries.pop_last() {
-            gone.push(entry);
+            removed.push(entry);
         }
-        self.forget(gone);
+        self.release_entries(removed);
     }
 
-    /// Gives entries up that are no longer in their log.
-    fn forget(&mut self, gone: Vec<(Place, Option<Bytes>)>) {
-        for (place, payload) in gone {
-            self.release(place);
+    /// Releases the disk and cache usage of entries that were removed from their log.
+    fn release_entries(&mut self, removed: Vec<(RecordLocation, Option<Bytes>)>) {
+        for (location, payload) in removed {
+            self.release(location);
             if let Some(payload) = payload {
                 self.cached_bytes -= payload.len();
                 self.cached_payloads -= 1;
@@ -214,69 +222,75 @@ impl Index {
         }
     }
 
-    /// A record is on the disk now: what still refers to it at `was` refers to it at `now`.
-    pub(crate) fn settle(&mut self, line: &Line, was: Place, now: DiskPlace) {
-        let place = Place::Disk(now);
-        if matches!(line.kind, Kind::Set) {
-            if let Some(register) = self.registers.get_mut(&line.key).filter(|register| register.place == was)
+    /// Updates the index after a record is written: references to `old` now point to `new`.
+    pub(crate) fn mark_written(&mut self, record: &DiskRecord, old: RecordLocation, new: DiskLocation) {
+        let location = RecordLocation::Disk(new);
+        if matches!(record.kind, RecordKind::Set) {
+            if let Some(register) =
+                self.registers.get_mut(&record.key).filter(|register| register.location == old)
             {
-                register.place = place;
-                self.hold(place, line.disk_bytes());
-                self.release(was);
+                register.location = location;
+                self.retain(location, record.disk_bytes());
+                self.release(old);
             }
             return;
         }
-        let Some(entries) = self.logs.get_mut(&line.key) else { return };
-        let is_entry =
-            matches!(line.kind, Kind::Append | Kind::Carry) && entries.place(line.index) == Some(was);
-        let is_base = !matches!(line.kind, Kind::Carry) && entries.base_place() == was;
+        let Some(entries) = self.logs.get_mut(&record.key) else { return };
+        let is_entry = matches!(record.kind, RecordKind::Append | RecordKind::Relocated)
+            && entries.location(record.index) == Some(old);
+        let is_base = !matches!(record.kind, RecordKind::Relocated) && entries.base_location() == old;
         if is_entry {
-            entries.replace(line.index, place);
+            entries.replace(record.index, location);
         }
         if is_base {
-            entries.place_base(place);
+            entries.replace_base_location(location);
         }
         if is_entry {
-            self.hold(place, line.disk_bytes());
-            self.release(was);
+            self.retain(location, record.disk_bytes());
+            self.release(old);
         }
         if is_base {
-            self.hold(place, RECORD_HEAD);
-            self.release_base(was);
+            self.retain(location, RECORD_HEADER_BYTES);
+            self.release_base(old);
         }
     }
 
-    /// What must be written again of a record of an old segment before that can be deleted.
-    pub(crate) fn still_needed(&self, line: &Line, at: DiskPlace, carry: &mut Vec<Line>) {
-        let at = Place::Disk(at);
-        match line.kind {
-            Kind::Set => {
-                if self.registers.get(&line.key).is_some_and(|register| register.place == at) {
-                    carry.push(line.clone());
+    /// Appends to `live` the parts of an old record that must be rewritten before its segment can be deleted.
+    pub(crate) fn collect_live(
+        &self,
+        record: &DiskRecord,
+        location: DiskLocation,
+        live: &mut Vec<DiskRecord>,
+    ) {
+        let location = RecordLocation::Disk(location);
+        match record.kind {
+            RecordKind::Set => {
+                if self.registers.get(&record.key).is_some_and(|register| register.location == location) {
+                    live.push(record.clone());
                 }
             }
-            Kind::Append | Kind::Carry | Kind::Purge | Kind::Base => {
-                let Some(entries) = self.logs.get(&line.key) else { return };
-                if entries.base_place() == at {
-                    let (key, index) = (line.key, entries.base());
-                    carry.push(Line { kind: Kind::Base, key, index, payload: Bytes::new() });
+            RecordKind::Append | RecordKind::Relocated | RecordKind::Purge | RecordKind::Base => {
+                let Some(entries) = self.logs.get(&record.key) else { return };
+                if entries.base_location() == location {
+                    let (key, index) = (record.key, entries.base());
+                    live.push(DiskRecord { kind: RecordKind::Base, key, index, payload: Bytes::new() });
                 }
-                let is_entry = matches!(line.kind, Kind::Append | Kind::Carry);
-                if is_entry && entries.place(line.index) == Some(at) {
-                    carry.push(Line { kind: Kind::Carry, ..line.clone() });
+                let is_entry = matches!(record.kind, RecordKind::Append | RecordKind::Relocated);
+                if is_entry && entries.location(record.index) == Some(location) {
+                    live.push(DiskRecord { kind: RecordKind::Relocated, ..record.clone() });
                 }
             }
-            Kind::Truncate | Kind::Drop | Kind::Clear => {}
+            RecordKind::Truncate | RecordKind::Drop | RecordKind::Clear => {}
         }
     }
 
-    /// The first entry that no segment holds, in any log: only after damage.
+    /// Returns the first entry of any log that is in no segment. This only happens after damage.
     pub(crate) fn first_hole(&self) -> Option<(LogId, u64)> {
         self.logs.iter().find_map(|(log, entries)| Some((LogId(*log), entries.first_hole()?)))
     }
 
-    /// Drops payloads from memory until at most `bytes_max` are left, the oldest first, but none that is not
-    /// on the disk.
+    /// Evicts cached payloads, oldest first, until at most `bytes_max` remain. Never evicts a payload that is
+    /// not on disk yet.
     pub(crate) fn evict(&mut self, bytes_max: usize) {
         while self.cached_bytes > bytes_max {
             let Some((key, index)) = self.cached_order.pop_front() else { return };
@@ -290,25 +304,27 @@ impl Index {
                 return;
             }
         }
-        if self.cached_order.len() > self.cached_payloads * 2 + STALE_NOTES_MAX {
+        if self.cached_order.len() > self.cached_payloads * 2 + STALE_CACHE_KEYS_MAX {
             let logs = &self.logs;
             self.cached_order
                 .retain(|(key, index)| logs.get(key).is_some_and(|entries| entries.is_cached(*index)));
         }
     }
 
-    /// Entries in `range` from the first that exists, until `bytes_max` is reached.
-    pub(crate) fn find(&self, log: LogId, range: Range<u64>, bytes_max: usize) -> Vec<(u64, Found)> {
+    /// Returns the sources of the entries in `range`, from the first that exists, up to `bytes_max`.
+    pub(crate) fn find(&self, log: LogId, range: Range<u64>, bytes_max: usize) -> Vec<(u64, EntrySource)> {
         let Some(entries) = self.logs.get(&log.0) else { return Vec::new() };
         let range = range.start.max(entries.base() + 1)..range.end.min(entries.last() + 1);
         let (mut found, mut bytes) = (Vec::new(), 0);
         for index in range {
-            let (entry, more) = match (entries.cached(index), entries.place(index)) {
-                (Some(payload), _) => (Found::Memory(payload.clone()), payload.len()),
-                (None, Some(Place::Disk(place))) => (Found::Disk(place), place.bytes as usize - RECORD_HEAD),
+            let (entry, entry_bytes) = match (entries.cached(index), entries.location(index)) {
+                (Some(payload), _) => (EntrySource::Memory(payload.clone()), payload.len()),
+                (None, Some(RecordLocation::Disk(location))) => {
+                    (EntrySource::Disk(location), location.bytes as usize - RECORD_HEADER_BYTES)
+                }
                 _ => break,
             };
-            bytes += more;
+            bytes += entry_bytes;
             if bytes > bytes_max && !found.is_empty() {
                 break;
             }
@@ -322,22 +338,23 @@ impl Index {
     }
 
     pub(crate) fn last(&self, log: LogId) -> Option<u64> {
-        self.logs.get(&log.0).map(Entries::last).filter(|last| *last > 0)
+        self.logs.get(&log.0).map(LogEntries::last).filter(|last| *last > 0)
     }
 
     pub(crate) fn purged(&self, log: LogId) -> Option<u64> {
-        self.logs.get(&log.0).map(Entries::base).filter(|base| *base > 0)
+        self.logs.get(&log.0).map(LogEntries::base).filter(|base| *base > 0)
     }
 
-    /// The last entry of a log to drop so that the others take at most this many bytes; 0 if none.
-    pub(crate) fn beyond(&self, log: LogId, bytes_max: u64) -> u64 {
-        self.logs.get(&log.0).map_or(0, |entries| entries.beyond(bytes_max))
+    /// Returns the index to purge up to so that the remaining entries take at most `bytes_max`, or 0 if there
+    /// is none.
+    pub(crate) fn purge_index_to_fit(&self, log: LogId, bytes_max: u64) -> u64 {
+        self.logs.get(&log.0).map_or(0, |entries| entries.purge_index_to_fit(bytes_max))
     }
 
-    /// The logs that begin in a segment, and the last entries that they have there.
-    pub(crate) fn beginning_in(&self, segment: u32) -> Vec<(LogId, u64)> {
-        let there = |(log, entries): (&u64, &Entries)| Some((LogId(*log), entries.last_in(segment)?));
-        self.logs.iter().filter_map(there).collect()
+    /// Returns the logs that start in `segment`, each with its last entry there.
+    pub(crate) fn logs_starting_in(&self, segment: u32) -> Vec<(LogId, u64)> {
+        let last_entry = |(log, entries): (&u64, &LogEntries)| Some((LogId(*log), entries.last_in(segment)?));
+        self.logs.iter().filter_map(last_entry).collect()
     }
 
     pub(crate) fn logs(&self) -> Vec<LogId> {
@@ -355,37 +372,36 @@ impl Index {
         self.registers.range(slots).map(|(slot, register)| (*slot, register.value.clone())).collect()
     }
 
-    /// How much of a segment is still needed.
-    pub(crate) fn usage(&self, segment: u32) -> Usage {
+    pub(crate) fn usage(&self, segment: u32) -> SegmentUsage {
         self.usage.get(&segment).copied().unwrap_or_default()
     }
 
-    /// How much of all segments is still needed, in bytes.
+    /// Returns the size of the live data in all segments.
     pub(crate) fn live_bytes(&self) -> u64 {
         self.usage.values().map(|usage| usage.bytes).sum()
     }
 
-    fn hold(&mut self, place: Place, bytes: usize) {
-        if let Place::Disk(at) = place {
+    fn retain(&mut self, location: RecordLocation, bytes: usize) {
+        if let RecordLocation::Disk(at) = location {
             let usage = self.usage.entry(at.segment).or_default();
             usage.records += 1;
             usage.bytes += bytes as u64;
         }
     }
 
-    fn release(&mut self, place: Place) {
-        if let Place::Disk(at) = place {
+    fn release(&mut self, location: RecordLocation) {
+        if let RecordLocation::Disk(at) = location {
             self.release_bytes(at, u64::from(at.bytes));
         }
     }
 
-    fn release_base(&mut self, place: Place) {
-        if let Place::Disk(at) = place {
-            self.release_bytes(at, RECORD_HEAD as u64);
+    fn release_base(&mut self, location: RecordLocation) {
+        if let RecordLocation::Disk(at) = location {
+            self.release_bytes(at, RECORD_HEADER_BYTES as u64);
         }
     }
 
-    fn release_bytes(&mut self, at: DiskPlace, bytes: u64) {
+    fn release_bytes(&mut self, at: DiskLocation, bytes: u64) {
         let usage = self.usage.entry(at.segment).or_default();
         usage.records -= 1;
         usage.bytes -= bytes;
@@ -396,7 +412,7 @@ impl Index {
 
     fn release_register(&mut self, register: Option<Register>) {
         if let Some(register) = register {
-            self.release(register.place);
+            self.release(register.location);
         }
     }
 }

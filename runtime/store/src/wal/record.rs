@@ -1,4 +1,4 @@
-//! What can be said about logs and registers, and its bytes (drawn in `format`).
+//! Operations on logs and registers, and their encoding. `format` documents the layout.
 
 use std::fmt;
 
@@ -7,23 +7,23 @@ use shardloom_sharding::ids::ShardId;
 
 use super::format::{u32_at, u64_at};
 
-/// One of the many logs in the write-ahead log.
+/// The ID of one of the logs in the write-ahead log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LogId(pub u64);
 
-/// Shard logs start here; the numbers below are for logs of the node itself.
+/// The ID of the first shard log. Lower IDs are for the node's own logs.
 const SHARD_LOGS_START: u64 = 16;
 
 impl LogId {
     /// The Raft log of the cluster.
     pub const CONTROL: LogId = LogId(0);
 
-    /// The log of a shard.
+    /// Returns the ID of a shard's log.
     pub fn shard(shard: ShardId) -> LogId {
         LogId(SHARD_LOGS_START + u64::from(shard.0))
     }
 
-    /// The shard whose log it is, if it is one's.
+    /// Returns the shard, if this is a shard's log.
     pub fn as_shard(self) -> Option<ShardId> {
         u32::try_from(self.0.checked_sub(SHARD_LOGS_START)?).ok().map(ShardId)
     }
@@ -35,59 +35,50 @@ impl fmt::Display for LogId {
     }
 }
 
-/// One statement about a log or a register. The records of one submission become durable together or not at
-/// all.
+/// An operation on a log or register. The records of one submission become durable atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// Adds the next entry to a log. The first entry of a log that is new may have any index above 0.
+    /// Appends an entry to a log. The first entry of a new log may have any index above 0.
     Append {
-        /// The log.
         log: LogId,
         /// One more than the last index.
         index: u64,
-        /// The entry.
         payload: Bytes,
     },
-    /// Cuts the tail of a log: entries at `from` and above are gone.
+    /// Removes the entries at `from` and above.
     Truncate {
-        /// The log.
         log: LogId,
-        /// The first index that is cut.
+        /// The first index to remove.
         from: u64,
     },
-    /// Gives up the head of a log: entries up to `upto`, inclusive, are gone, and the log goes on after it.
-    /// May lie beyond the last entry: then the log is empty and continues at `upto + 1`.
+    /// Removes the entries up to and including `upto`. If `upto` is past the last entry, the log becomes
+    /// empty and continues at `upto + 1`.
     Purge {
-        /// The log.
         log: LogId,
-        /// The last index that is given up.
+        /// The last index to remove.
         upto: u64,
     },
-    /// Forgets a log: as if it had never been.
-    Drop {
-        /// The log.
-        log: LogId,
-    },
+    /// Deletes a log entirely.
+    Drop { log: LogId },
     /// Sets a small durable register.
     Set {
-        /// Which one; below [`super::SLOT_RESERVED`].
+        /// Must be below [`super::SLOT_RESERVED`].
         slot: u64,
-        /// Its value.
         value: Bytes,
     },
-    /// Forgets a register.
+    /// Deletes a register.
     Clear {
-        /// Which one; below [`super::SLOT_RESERVED`].
+        /// Must be below [`super::SLOT_RESERVED`].
         slot: u64,
     },
 }
 
-/// What a record costs in the queue beyond its payload, in bytes: more than its head on the disk, and about
-/// what it takes in memory. It bounds the number of queued records, too.
+/// The queue cost of a record in addition to its payload, in bytes. It exceeds the on-disk header and
+/// approximates the memory overhead. It also limits the number of queued records.
 pub(crate) const RECORD_COST_BYTES: usize = 64;
 
 impl Record {
-    /// What the record costs in the queue.
+    /// Returns the record's queue cost.
     pub(crate) fn cost(&self) -> usize {
         let payload = match self {
             Record::Append { payload, .. } => payload.len(),
@@ -98,72 +89,76 @@ impl Record {
     }
 }
 
-/// The bytes of a record before its payload.
-pub(crate) const RECORD_HEAD: usize = 25;
+/// The size of a record without its payload.
+pub(crate) const RECORD_HEADER_BYTES: usize = 25;
 
-/// A record's kind on the disk. `Carry` and `Base` repeat what an old segment holds, so that it can be
+/// The on-disk kind of a record. `Relocated` and `Base` repeat data from an old segment so that it can be
 /// deleted: an entry, and the index that a log starts after.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Kind {
+pub(crate) enum RecordKind {
     Append = 1,
     Truncate = 2,
     Purge = 3,
     Drop = 4,
     Set = 5,
     Clear = 6,
-    Carry = 7,
+    Relocated = 7,
     Base = 8,
 }
 
-impl Kind {
-    fn decode(byte: u8) -> Option<Kind> {
+impl RecordKind {
+    fn decode(byte: u8) -> Option<RecordKind> {
         let kinds = [
-            Kind::Append,
-            Kind::Truncate,
-            Kind::Purge,
-            Kind::Drop,
-            Kind::Set,
-            Kind::Clear,
-            Kind::Carry,
-            Kind::Base,
+            RecordKind::Append,
+            RecordKind::Truncate,
+            RecordKind::Purge,
+            RecordKind::Drop,
+            RecordKind::Set,
+            RecordKind::Clear,
+            RecordKind::Relocated,
+            RecordKind::Base,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }
 }
 
-/// A record as it lies on the disk: `key` is the log or the slot.
+/// A record in its on-disk form. `key` is the log ID or the register slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Line {
-    pub(crate) kind: Kind,
+pub(crate) struct DiskRecord {
+    pub(crate) kind: RecordKind,
     pub(crate) key: u64,
     pub(crate) index: u64,
     pub(crate) payload: Bytes,
 }
 
-impl From<Record> for Line {
-    fn from(record: Record) -> Line {
-        let bare = |kind, key, index| Line { kind, key, index, payload: Bytes::new() };
+impl From<Record> for DiskRecord {
+    fn from(record: Record) -> DiskRecord {
+        let bare = |kind, key, index| DiskRecord { kind, key, index, payload: Bytes::new() };
         match record {
-            Record::Append { log, index, payload } => Line { kind: Kind::Append, key: log.0, index, payload },
-            Record::Truncate { log, from } => bare(Kind::Truncate, log.0, from),
-            Record::Purge { log, upto } => bare(Kind::Purge, log.0, upto),
-            Record::Drop { log } => bare(Kind::Drop, log.0, 0),
-            Record::Set { slot, value } => Line { kind: Kind::Set, key: slot, index: 0, payload: value },
-            Record::Clear { slot } => bare(Kind::Clear, slot, 0),
+            Record::Append { log, index, payload } => {
+                DiskRecord { kind: RecordKind::Append, key: log.0, index, payload }
+            }
+            Record::Truncate { log, from } => bare(RecordKind::Truncate, log.0, from),
+            Record::Purge { log, upto } => bare(RecordKind::Purge, log.0, upto),
+            Record::Drop { log } => bare(RecordKind::Drop, log.0, 0),
+            Record::Set { slot, value } => {
+                DiskRecord { kind: RecordKind::Set, key: slot, index: 0, payload: value }
+            }
+            Record::Clear { slot } => bare(RecordKind::Clear, slot, 0),
         }
     }
 }
 
-impl Line {
-    /// The bytes that the record takes on the disk.
+impl DiskRecord {
+    /// Returns the record's on-disk size.
     pub(crate) fn disk_bytes(&self) -> usize {
-        RECORD_HEAD + self.payload.len()
+        RECORD_HEADER_BYTES + self.payload.len()
     }
 
     /// Appends the record's bytes to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let at = out.len();
+        let start = out.len();
         let bytes = u32::try_from(self.payload.len()).expect("a payload is smaller than a segment");
         out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&bytes.to_le_bytes());
@@ -171,20 +166,20 @@ impl Line {
         out.extend_from_slice(&self.key.to_le_bytes());
         out.extend_from_slice(&self.index.to_le_bytes());
         out.extend_from_slice(&self.payload);
-        let crc = crc32fast::hash(&out[at + 4..]);
-        out[at..at + 4].copy_from_slice(&crc.to_le_bytes());
+        let crc = crc32fast::hash(&out[start + 4..]);
+        out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Takes the first record off `bytes`; nothing, if it does not check.
-    pub(crate) fn decode(bytes: &mut Bytes) -> Option<Line> {
-        let payload_bytes = u32_at(bytes.get(..RECORD_HEAD)?, 4) as usize;
-        let whole = bytes.get(..RECORD_HEAD + payload_bytes)?;
-        if u32_at(whole, 0) != crc32fast::hash(&whole[4..]) {
+    /// Consumes the first record from `bytes`. Returns `None` if it is invalid.
+    pub(crate) fn decode(bytes: &mut Bytes) -> Option<DiskRecord> {
+        let payload_bytes = u32_at(bytes.get(..RECORD_HEADER_BYTES)?, 4) as usize;
+        let encoded = bytes.get(..RECORD_HEADER_BYTES + payload_bytes)?;
+        if u32_at(encoded, 0) != crc32fast::hash(&encoded[4..]) {
             return None;
         }
-        let (kind, key, index) = (Kind::decode(whole[8])?, u64_at(whole, 9), u64_at(whole, 17));
-        bytes.advance(RECORD_HEAD);
-        Some(Line { kind, key, index, payload: bytes.split_to(payload_bytes) })
+        let (kind, key, index) = (RecordKind::decode(encoded[8])?, u64_at(encoded, 9), u64_at(encoded, 17));
+        bytes.advance(RECORD_HEADER_BYTES);
+        Some(DiskRecord { kind, key, index, payload: bytes.split_to(payload_bytes) })
     }
 }
 
@@ -193,23 +188,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_keeps_its_bytes() {
+    fn record_encoding_is_stable() {
         let record = Record::Append { log: LogId(18), index: 5, payload: Bytes::from_static(b"hello") };
         let mut bytes = Vec::new();
-        Line::from(record.clone()).encode(&mut bytes);
+        DiskRecord::from(record.clone()).encode(&mut bytes);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "a21b703705000000011200000000000000050000000000000068656c6c6f");
-        assert_eq!(Line::decode(&mut Bytes::from(bytes)), Some(Line::from(record)));
+        assert_eq!(DiskRecord::decode(&mut Bytes::from(bytes)), Some(DiskRecord::from(record)));
     }
 
     #[test]
-    fn any_flipped_bit_of_a_record_is_seen() {
+    fn record_bit_flips_are_detected() {
         let mut bytes = Vec::new();
-        Line::from(Record::Set { slot: 3, value: Bytes::from_static(b"vote") }).encode(&mut bytes);
+        DiskRecord::from(Record::Set { slot: 3, value: Bytes::from_static(b"vote") }).encode(&mut bytes);
         for bit in 0..bytes.len() * 8 {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Line::decode(&mut Bytes::from(bad)), None, "bit {bit}");
+            assert_eq!(DiskRecord::decode(&mut Bytes::from(bad)), None, "bit {bit}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Segment files: made zero-filled ahead of use, activated under a number, read at random.
+//! Segment files: zero-filled in advance, activated under a number, and read at arbitrary offsets.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -8,25 +8,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::entries::DiskPlace;
+use super::entries::DiskLocation;
 use super::error::WalError;
-use super::format::{FramePlace, HEADER_BYTES, Header};
-use super::record::{Line, LogId};
+use super::format::{FrameLocation, HEADER_BYTES, SegmentHeader};
+use super::record::{DiskRecord, LogId};
 use crate::data_dir::sync_dir;
-use crate::descriptors::when_free;
+use crate::descriptors::open_with_retry;
 
-/// The next segment, zero-filled, not yet part of the log.
+/// The file name of the next segment, which is zero-filled but not yet part of the log.
 const SPARE: &str = "spare";
-/// Zeros are written in pieces of this many bytes. Linux keeps a piece as one unit of its cache, and goes through all
-/// of it when a few bytes in it are written or synced.
+/// The size of each write when zero-filling. Linux caches each write as one unit, and processes the whole
+/// unit when a few bytes of it are written or synced.
 const ZEROS_BYTES: usize = 16 << 10;
-/// Of the names of segment files.
+/// The suffix of segment file names.
 const SUFFIX: &str = ".wal";
 
-/// One segment file.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    pub(crate) header: Header,
+    pub(crate) header: SegmentHeader,
     pub(crate) path: PathBuf,
     pub(crate) file: File,
 }
@@ -35,7 +34,7 @@ pub(crate) fn segment_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:08x}{SUFFIX}"))
 }
 
-/// The numbers of the segment files in a directory, in order. Other files are none of ours.
+/// Returns the numbers of the segment files in `dir`, in order. Ignores other files.
 pub(crate) fn list(dir: &Path) -> io::Result<Vec<u32>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -48,43 +47,43 @@ pub(crate) fn list(dir: &Path) -> io::Result<Vec<u32>> {
     Ok(numbers)
 }
 
-/// Makes the file of a later segment; blocks for as long as the disk takes to write it.
+/// Creates the zero-filled file for a future segment. Blocks until it is written.
 pub(crate) fn prepare(dir: &Path, bytes: u64) -> io::Result<File> {
     let path = dir.join(SPARE);
-    remove_if_there(&path)?;
+    remove_if_exists(&path)?;
     let mut options = OpenOptions::new();
     options.create_new(true).read(true).write(true).mode(0o600);
-    let file = when_free(|| options.open(&path))?;
-    let filled = fill(&file, bytes);
+    let file = open_with_retry(|| options.open(&path))?;
+    let filled = zero_fill(&file, bytes);
     if filled.is_err() {
-        // What a full disk left of it is of no use.
-        remove_if_there(&path)?;
+        // A partially filled file is useless.
+        remove_if_exists(&path)?;
     }
     filled.map(|()| file)
 }
 
-fn fill(mut file: &File, bytes: u64) -> io::Result<()> {
+fn zero_fill(mut file: &File, bytes: u64) -> io::Result<()> {
     // Reports a full disk at once, while the previous segment still has space.
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
         Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => {}
         Err(error) => return Err(error.into()),
     }
     let zeros = vec![0; ZEROS_BYTES];
-    let mut left = bytes;
-    while left > 0 {
-        let piece = left.min(ZEROS_BYTES as u64);
-        file.write_all(&zeros[..piece as usize])?;
-        left -= piece;
+    let mut remaining = bytes;
+    while remaining > 0 {
+        let chunk = remaining.min(ZEROS_BYTES as u64);
+        file.write_all(&zeros[..chunk as usize])?;
+        remaining -= chunk;
     }
     file.sync_all()
 }
 
-/// Removes a prepared file that no segment came of.
+/// Removes a prepared file that never became a segment.
 pub(crate) fn discard_prepared(dir: &Path) -> io::Result<()> {
-    remove_if_there(&dir.join(SPARE))
+    remove_if_exists(&dir.join(SPARE))
 }
 
-fn remove_if_there(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -92,8 +91,8 @@ fn remove_if_there(path: &Path) -> io::Result<()> {
 }
 
 impl Segment {
-    /// Makes a prepared file the next segment, durably.
-    pub(crate) fn activate(dir: &Path, prepared: File, header: Header) -> Result<Segment, WalError> {
+    /// Durably turns a prepared file into the next segment.
+    pub(crate) fn activate(dir: &Path, prepared: File, header: SegmentHeader) -> Result<Segment, WalError> {
         let path = segment_path(dir, header.number);
         let fail = |step| WalError::failed(step, &path);
         prepared.write_all_at(&header.encode(), 0).map_err(fail("writing the header of"))?;
@@ -110,25 +109,27 @@ impl Segment {
         Ok(Bytes::from(bytes))
     }
 
-    /// The place of a frame in this segment.
-    pub(crate) fn place(&self, offset: u64) -> FramePlace {
-        FramePlace { disk: self.header.disk, segment: self.header.number, offset }
+    /// Returns the location of the frame at `offset`.
+    pub(crate) fn frame_location(&self, offset: u64) -> FrameLocation {
+        FrameLocation { disk: self.header.disk, segment: self.header.number, offset }
     }
 
-    /// Reads the payload of one entry, and checks that it is that entry.
-    pub(crate) fn read(&self, at: DiskPlace, log: LogId, index: u64) -> Result<Bytes, WalError> {
-        let mut bytes = vec![0; at.bytes as usize];
+    /// Reads the payload of an entry, and verifies its log and index.
+    pub(crate) fn read(&self, location: DiskLocation, log: LogId, index: u64) -> Result<Bytes, WalError> {
+        let mut bytes = vec![0; location.bytes as usize];
         self.file
-            .read_exact_at(&mut bytes, u64::from(at.offset))
+            .read_exact_at(&mut bytes, u64::from(location.offset))
             .map_err(WalError::failed("reading", &self.path))?;
-        match Line::decode(&mut Bytes::from(bytes)) {
-            Some(line) if line.key == log.0 && line.index == index => Ok(line.payload),
-            _ => Err(self.damaged(u64::from(at.offset), format!("expected entry {index} of log {log}"))),
+        match DiskRecord::decode(&mut Bytes::from(bytes)) {
+            Some(record) if record.key == log.0 && record.index == index => Ok(record.payload),
+            _ => {
+                Err(self.damaged(u64::from(location.offset), format!("expected entry {index} of log {log}")))
+            }
         }
     }
 
     pub(crate) fn damaged(&self, offset: u64, what: impl Into<String>) -> WalError {
-        WalError::Damaged { file: self.path.clone(), offset, what: what.into() }
+        WalError::Damaged { file: self.path.clone(), offset, detail: what.into() }
     }
 }
 
@@ -139,13 +140,13 @@ pub(crate) fn open(dir: &Path, number: u32) -> Result<Segment, WalError> {
     let file = opened.map_err(WalError::io("open", &path))?;
     let file_bytes = file.metadata().map_err(WalError::io("get the size of", &path))?.len();
     let damaged =
-        |offset, what: &str| WalError::Damaged { file: path.clone(), offset, what: what.to_owned() };
+        |offset, what: &str| WalError::Damaged { file: path.clone(), offset, detail: what.to_owned() };
     if file_bytes < HEADER_BYTES as u64 {
         return Err(damaged(file_bytes, "the header is truncated"));
     }
     let mut bytes = [0; HEADER_BYTES];
     file.read_exact_at(&mut bytes, 0).map_err(WalError::io("read", &path))?;
-    let header = Header::decode(&bytes).map_err(|error| WalError::header(&path, error))?;
+    let header = SegmentHeader::decode(&bytes).map_err(|error| WalError::header(&path, error))?;
     if header.number != number {
         return Err(damaged(16, &format!("the file contains segment {:08x}", header.number)));
     }
@@ -156,16 +157,16 @@ pub(crate) fn open(dir: &Path, number: u32) -> Result<Segment, WalError> {
     Ok(Segment { header, path, file })
 }
 
-/// The next segment in the making, on a thread of its own.
+/// A background thread that prepares the next segment.
 #[derive(Debug)]
-pub(crate) struct Preparation {
+pub(crate) struct SegmentPreparation {
     thread: std::thread::JoinHandle<io::Result<File>>,
 }
 
-impl Preparation {
-    pub(crate) fn start(dir: Arc<Path>, bytes: u64) -> io::Result<Preparation> {
+impl SegmentPreparation {
+    pub(crate) fn start(dir: Arc<Path>, bytes: u64) -> io::Result<SegmentPreparation> {
         let builder = std::thread::Builder::new().name("wal-prepare".to_owned());
-        Ok(Preparation { thread: builder.spawn(move || prepare(&dir, bytes))? })
+        Ok(SegmentPreparation { thread: builder.spawn(move || prepare(&dir, bytes))? })
     }
 
     pub(crate) fn is_finished(&self) -> bool {

@@ -1,103 +1,97 @@
-//! Waiting until what was submitted is on the disk.
+//! Waiting for submissions to become durable.
 
 use tokio::sync::watch;
 
 use super::error::WalError;
 
-/// The number of a submission, counted from 1 since the log was opened; what is durable is always a prefix.
+/// The sequence number of a submission, counted from 1 since the log was opened. The durable submissions are
+/// always a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct WriteSeq(pub u64);
 
-/// How far the log is durable, or why it will never be again.
+/// The log's durable position, and the reason that it stopped, if it has.
 #[derive(Clone, Debug)]
-pub(crate) enum Reached {
+pub(crate) enum DurabilityState {
     Durable(WriteSeq),
-    /// The writer ended: all before `WriteSeq` inclusive is durable, nothing after it ever will be.
-    Ended(WriteSeq, WalError),
+    /// The writer has stopped. Submissions up to and including this one are durable, and later ones never
+    /// will be.
+    Stopped(WriteSeq, WalError),
 }
 
-/// A view of how far the log is durable; cheap to clone.
+/// A watcher of the log's durable position. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Progress {
-    reached: watch::Receiver<Reached>,
+pub struct WalProgress {
+    durability: watch::Receiver<DurabilityState>,
 }
 
-impl Progress {
-    pub(crate) fn new(reached: watch::Receiver<Reached>) -> Progress {
-        Progress { reached }
+impl WalProgress {
+    pub(crate) fn new(durability: watch::Receiver<DurabilityState>) -> WalProgress {
+        WalProgress { durability }
     }
 
-    /// The newest submission that is durable; all before it are too.
+    /// Returns the newest durable submission. All earlier ones are durable too.
     pub fn durable(&self) -> WriteSeq {
-        match &*self.reached.borrow() {
-            Reached::Durable(seq) | Reached::Ended(seq, _) => *seq,
+        match &*self.durability.borrow() {
+            DurabilityState::Durable(seq) | DurabilityState::Stopped(seq, _) => *seq,
         }
     }
 
-    /// Waits until `seq` is durable.
-    ///
-    /// # Errors
-    /// The error that ended the log, if it ended before `seq` was durable.
+    /// Waits until `seq` is durable. If the log stops first, returns the error that stopped it.
     ///
     /// # Cancel safety
-    /// Nothing is lost when the future is dropped; the submission goes on.
+    /// Cancel safe. Dropping the future does not affect the submission.
     pub async fn wait_for(&mut self, seq: WriteSeq) -> Result<(), WalError> {
-        let done = |reached: &Reached| match reached {
-            Reached::Durable(durable) => *durable >= seq,
-            Reached::Ended(..) => true,
+        let done = |durability: &DurabilityState| match durability {
+            DurabilityState::Durable(durable) => *durable >= seq,
+            DurabilityState::Stopped(..) => true,
         };
-        match self.reached.wait_for(done).await {
-            Ok(reached) => match &*reached {
-                Reached::Ended(durable, why) if *durable < seq => Err(why.clone()),
+        match self.durability.wait_for(done).await {
+            Ok(durability) => match &*durability {
+                DurabilityState::Stopped(durable, error) if *durable < seq => Err(error.clone()),
                 _ => Ok(()),
             },
             Err(_) => Err(WalError::Closed),
         }
     }
 
-    /// Waits until more is durable than was last seen through this view, and returns how far.
-    ///
-    /// # Errors
-    /// The error that ended the log ([`WalError::Closed`] after an orderly close).
+    /// Waits until the durable position advances past the last one seen by this watcher, and returns it. If
+    /// the log stops, returns the error that stopped it ([`WalError::Closed`] after a clean close).
     ///
     /// # Cancel safety
-    /// Nothing is lost when the future is dropped.
+    /// Cancel safe.
     pub async fn changed(&mut self) -> Result<WriteSeq, WalError> {
-        if let Reached::Ended(_, why) = &*self.reached.borrow() {
-            return Err(why.clone());
+        if let DurabilityState::Stopped(_, error) = &*self.durability.borrow() {
+            return Err(error.clone());
         }
-        self.reached.changed().await.map_err(|_| WalError::Closed)?;
-        match &*self.reached.borrow_and_update() {
-            Reached::Durable(seq) => Ok(*seq),
-            Reached::Ended(_, why) => Err(why.clone()),
+        self.durability.changed().await.map_err(|_| WalError::Closed)?;
+        match &*self.durability.borrow_and_update() {
+            DurabilityState::Durable(seq) => Ok(*seq),
+            DurabilityState::Stopped(_, error) => Err(error.clone()),
         }
     }
 }
 
-/// A submission on its way to the disk. Dropping it does not withdraw the submission.
+/// A handle to a pending submission. Dropping it does not cancel the submission.
 #[derive(Clone, Debug)]
-pub struct Ticket {
+pub struct WriteTicket {
     seq: WriteSeq,
-    progress: Progress,
+    progress: WalProgress,
 }
 
-impl Ticket {
-    pub(crate) fn new(seq: WriteSeq, progress: Progress) -> Ticket {
-        Ticket { seq, progress }
+impl WriteTicket {
+    pub(crate) fn new(seq: WriteSeq, progress: WalProgress) -> WriteTicket {
+        WriteTicket { seq, progress }
     }
 
-    /// The submission's place in the order of all submissions.
     pub fn seq(&self) -> WriteSeq {
         self.seq
     }
 
-    /// Waits until the submission, and with it every earlier one, is durable.
-    ///
-    /// # Errors
-    /// The error that ended the log, if it ended before.
+    /// Waits until this submission and all earlier ones are durable. If the log stops first, returns the
+    /// error that stopped it.
     ///
     /// # Cancel safety
-    /// The submission goes on when the future is dropped.
+    /// Dropping the future does not affect the submission.
     pub async fn durable(mut self) -> Result<(), WalError> {
         self.progress.wait_for(self.seq).await
     }

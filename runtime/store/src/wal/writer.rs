@@ -1,4 +1,4 @@
-//! The one writer: everything that is queued goes into one batch, one write, one fdatasync.
+//! The log's single writer. It commits everything queued as one batch, with one write and one fdatasync.
 
 use std::fs::File;
 use std::io;
@@ -6,130 +6,135 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::clean::{Cleaner, Due};
-use super::core::{Core, Moving, State};
-use super::entries::DiskPlace;
+use super::cleaner::{CleanupAction, SegmentCleaner};
+use super::core::{PendingRecord, WalCore, WalState};
+use super::entries::DiskLocation;
 use super::error::WalError;
-use super::format::{FRAME_ALIGN, FRAME_HEAD, FRAMES_START, Header, mark, seal_batch};
-use super::segment::{Preparation, Segment};
-use super::ticket::{Reached, WriteSeq};
+use super::format::{
+    FRAME_ALIGN, FRAME_HEADER_BYTES, FRAMES_START, SegmentHeader, encode_mark, finish_batch,
+};
+use super::segment::{Segment, SegmentPreparation};
+use super::ticket::{DurabilityState, WriteSeq};
 
-/// Whether this build acknowledges writes that are on no disk, to prove that a fault test would notice: built
-/// with `SHARDLOOM_BREAK=fdatasync` in the compiler's environment, and never otherwise.
+/// Whether this build acknowledges writes without syncing them, to prove that the fault tests would notice.
+/// True only if compiled with `SHARDLOOM_BREAK=fdatasync` in the environment.
 pub const SKIPS_FDATASYNC: bool = match option_env!("SHARDLOOM_BREAK") {
     Some(broken) => matches!(broken.as_bytes(), b"fdatasync"),
     None => false,
 };
 
-/// How long after the disk was found full it is tried again.
+/// The delay before retrying after the disk was found full.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
-/// The next segment is prepared when this part of the current one is used. The rest is the reserve for
-/// records that free space when the disk is full.
+/// The next segment is prepared once this fraction (1/n) of the active one is used. The rest is the reserve
+/// for records that free space when the disk is full.
 const PREPARE_AT_FRACTION: u64 = 4;
-/// Beyond this part the writer waits for that: else entries may take the reserve before the disk is found full.
-const PREPARED_AT_FRACTION: u64 = 2;
-/// How long to wait for more records before a sync, as a part of the duration of the last fdatasync.
+/// Past this fraction (1/n), the writer waits for the preparation. Otherwise entries could use up the reserve
+/// before the disk is found full.
+const AWAIT_PREPARED_AT_FRACTION: u64 = 2;
+/// How long to wait for more records before a sync, as a fraction (1/n) of the duration of the last
+/// fdatasync.
 const GATHER_FRACTION: u32 = 4;
-/// But no longer than this.
+/// The upper limit on the wait for more records.
 const GATHER_MAX: Duration = Duration::from_micros(500);
-/// A buffer that a large batch has grown beyond this is not kept.
+/// The write buffer is shrunk to this size after a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
-/// The next segment.
+/// The preparation state of the next segment.
 #[derive(Debug)]
-enum Next {
+enum NextSegment {
     Unprepared { not_before: Option<Instant> },
-    Preparing(Preparation),
+    Preparing(SegmentPreparation),
     Ready(File),
 }
 
 #[derive(Debug)]
-pub(crate) struct Writer {
-    core: Arc<Core>,
+pub(crate) struct WalWriter {
+    core: Arc<WalCore>,
     segment: Arc<Segment>,
     end: u64,
     next_sequence: u64,
-    next: Next,
-    cleaner: Cleaner,
+    next: NextSegment,
+    cleaner: SegmentCleaner,
     buffer: Vec<u8>,
-    gather: Gather,
+    gather: GatherWindow,
 }
 
-/// Waits a moment for more records. Callers whose batch is durable often submit again at once. A writer that
-/// does not wait for them splits its callers into two groups that take turns, and syncs twice as often.
+/// A short wait for more records. Callers often submit again as soon as their batch is durable. Without the
+/// wait, they split into two alternating groups, and the writer syncs twice as often.
 #[derive(Debug)]
-struct Gather {
-    /// Until then the wait saves time.
+struct GatherWindow {
+    /// The time after which waiting no longer pays off.
     until: Instant,
-    /// The number of records to wait for: those of the last batch, and those that arrived while it was
-    /// written.
+    /// The number of records to wait for: the size of the last batch, plus the records that arrived while it
+    /// was written.
     records: usize,
 }
 
-/// One batch: what was queued, and what is carried over.
+/// A batch to be written: the queued records and the relocated ones.
 #[derive(Debug)]
-struct Taken {
-    lines: Vec<Moving>,
+struct PendingBatch {
+    records: Vec<PendingRecord>,
     cost: usize,
     upto: WriteSeq,
-    carried: u64,
-    /// Segments below this are given up once the batch is durable.
+    relocated: u64,
+    /// Segments below this number are deleted once the batch is durable.
     floor: Option<u32>,
 }
 
-impl Writer {
-    pub(crate) fn new(core: Arc<Core>, segment: Arc<Segment>, end: u64, next_sequence: u64) -> Writer {
-        let next = Next::Unprepared { not_before: None };
-        let gather = Gather { until: Instant::now(), records: 1 };
-        let (cleaner, buffer) = (Cleaner::default(), Vec::new());
-        Writer { core, segment, end, next_sequence, next, cleaner, buffer, gather }
+impl WalWriter {
+    pub(crate) fn new(core: Arc<WalCore>, segment: Arc<Segment>, end: u64, next_sequence: u64) -> WalWriter {
+        let next = NextSegment::Unprepared { not_before: None };
+        let gather = GatherWindow { until: Instant::now(), records: 1 };
+        let (cleaner, buffer) = (SegmentCleaner::default(), Vec::new());
+        WalWriter { core, segment, end, next_sequence, next, cleaner, buffer, gather }
     }
 
     /// Writes until the log is closed or fails.
     pub(crate) fn run(mut self) {
-        let guard = EndGuard { core: self.core.clone() };
+        let guard = PanicGuard { core: self.core.clone() };
         let why = match self.write_all() {
             Ok(()) => WalError::Closed,
             Err(why) => why,
         };
-        if let Next::Preparing(preparation) = self.next {
-            // The thread ends before others can open the directory.
+        if let NextSegment::Preparing(preparation) = self.next {
+            // Join the thread before anyone else can open the directory.
             let _ = preparation.finish();
         }
         if why.is_fatal() {
             tracing::error!(error = %why, "write-ahead log failed");
         }
-        guard.core.end(why);
+        guard.core.stop(why);
     }
 
     fn write_all(&mut self) -> Result<(), WalError> {
-        while let Some(taken) = self.take()? {
-            self.commit(taken)?;
+        while let Some(batch) = self.next_batch()? {
+            self.commit(batch)?;
         }
-        self.mark()?;
+        self.write_mark()?;
         self.sync()
     }
 
-    /// Writes what is queued now, without a thread: for what must be durable before anybody else may write.
+    /// Writes the queued records on the calling thread. Used for records that must be durable before any
+    /// other write.
     pub(crate) fn flush(&mut self) -> Result<(), WalError> {
         let core = self.core.clone();
-        let taken = self.compose(&mut core.lock(), Due::Nothing);
-        self.commit(taken)
+        let batch = self.build_batch(&mut core.lock(), CleanupAction::Nothing);
+        self.commit(batch)
     }
 
-    /// Waits for work; nothing, when the log is to close and all is written.
-    fn take(&mut self) -> Result<Option<Taken>, WalError> {
+    /// Waits for the next batch. Returns `None` when the log is closing and everything is written.
+    fn next_batch(&mut self) -> Result<Option<PendingBatch>, WalError> {
         let core = self.core.clone();
-        // Not under the lock: others go on reading meanwhile.
-        let mut awaited = self.prepared(true);
+        // Wait without the lock, so that readers are not blocked.
+        let mut awaited = self.take_prepared(true);
         let mut state = core.lock();
         loop {
-            let prepared = awaited.take().or_else(|| self.prepared(false));
-            self.look_after_next(&mut state, prepared)?;
-            let room = self.segment.header.file_bytes.saturating_sub(self.end);
-            state.room = room;
-            let due = Cleaner::due(&state, core.options.segment_bytes, room);
-            if due == Due::Carry && !self.cleaner.is_loaded() {
+            let prepared = awaited.take().or_else(|| self.take_prepared(false));
+            self.update_next_segment(&mut state, prepared)?;
+            let available = self.segment.header.file_bytes.saturating_sub(self.end);
+            state.segment_free_bytes = available;
+            let action = SegmentCleaner::next_action(&state, core.options.segment_bytes, available);
+            if action == CleanupAction::Relocate && !self.cleaner.is_loaded() {
                 let oldest = state.segments.first_key_value().map(|(_, oldest)| oldest.clone());
                 drop(state);
                 if let Some(oldest) = oldest {
@@ -146,50 +151,62 @@ impl Writer {
                 state = core.sleep(state, self.gather.records, wait);
                 continue;
             }
-            if !state.queue.is_empty() || (due != Due::Nothing && !state.closing) {
-                return Ok(Some(self.compose(&mut state, due)));
+            if !state.queue.is_empty() || (action != CleanupAction::Nothing && !state.closing) {
+                return Ok(Some(self.build_batch(&mut state, action)));
             }
             if state.closing {
                 return Ok(None);
             }
-            state = core.sleep(state, 1, self.wait_max());
+            state = core.sleep(state, 1, self.idle_wait_max());
         }
     }
 
-    /// How long to sleep while nobody submits anything.
-    fn wait_max(&self) -> Duration {
+    /// Returns how long to sleep while the queue is empty.
+    fn idle_wait_max(&self) -> Duration {
         match &self.next {
-            Next::Unprepared { not_before: Some(_) } | Next::Preparing(_) => DISK_FULL_RETRY,
+            NextSegment::Unprepared { not_before: Some(_) } | NextSegment::Preparing(_) => DISK_FULL_RETRY,
             _ => Duration::from_secs(3600),
         }
     }
 
-    fn compose(&mut self, state: &mut State, due: Due) -> Taken {
-        let (mut carry, mut floor) = (Vec::new(), None);
-        match due {
-            Due::Carry => carry = self.cleaner.carry(state, self.core.options.queue_bytes_max),
-            Due::Retire => floor = self.cleaner.retire(state),
-            Due::Nothing => {}
+    fn build_batch(&mut self, state: &mut WalState, action: CleanupAction) -> PendingBatch {
+        let (mut live, mut floor) = (Vec::new(), None);
+        match action {
+            CleanupAction::Relocate => {
+                live = self.cleaner.take_live_records(state, self.core.options.queue_bytes_max)
+            }
+            CleanupAction::Retire => floor = self.cleaner.retire(state),
+            CleanupAction::Nothing => {}
         }
-        let mut lines = std::mem::take(&mut state.queue);
-        let carried = carry.len() as u64;
-        lines.extend(carry);
-        Taken { lines, cost: std::mem::take(&mut state.queue_cost), upto: state.submitted, carried, floor }
+        let mut records = std::mem::take(&mut state.queue);
+        let relocated = live.len() as u64;
+        records.extend(live);
+        PendingBatch {
+            records,
+            cost: std::mem::take(&mut state.queue_cost),
+            upto: state.submitted,
+            relocated,
+            floor,
+        }
     }
 
-    fn commit(&mut self, taken: Taken) -> Result<(), WalError> {
-        if taken.lines.is_empty() {
+    fn commit(&mut self, batch: PendingBatch) -> Result<(), WalError> {
+        if batch.records.is_empty() {
             return Ok(());
         }
         let started = Instant::now();
-        let places = self.write_batch(&taken.lines)?;
-        let synced = Instant::now();
+        let locations = self.write_batch(&batch.records)?;
+        let sync_started = Instant::now();
         self.sync()?;
-        let sync = synced.elapsed();
-        tracing::trace!(records = taken.lines.len(), micros = started.elapsed().as_micros() as u64, "batch");
+        let sync = sync_started.elapsed();
+        tracing::trace!(
+            records = batch.records.len(),
+            micros = started.elapsed().as_micros() as u64,
+            "batch"
+        );
         self.end += self.buffer.len() as u64;
         self.next_sequence += 1;
-        self.settle(&taken, &places, sync)?;
+        self.finish_commit(&batch, &locations, sync)?;
         self.buffer.shrink_to(BUFFER_BYTES_MAX);
         Ok(())
     }
@@ -201,87 +218,92 @@ impl Writer {
         self.segment.file.sync_data().map_err(WalError::failed("fdatasync of", &self.segment.path))
     }
 
-    /// Writes the records as one batch; where each of them lies.
-    fn write_batch(&mut self, lines: &[Moving]) -> Result<Vec<DiskPlace>, WalError> {
-        let records = u32::try_from(lines.len()).expect("the queue is bounded");
+    /// Writes the records as one batch, and returns their locations.
+    fn write_batch(&mut self, pending: &[PendingRecord]) -> Result<Vec<DiskLocation>, WalError> {
+        let records = u32::try_from(pending.len()).expect("the queue is bounded");
         self.buffer.clear();
-        self.buffer.resize(FRAME_HEAD, 0);
-        let mut places = Vec::with_capacity(lines.len());
-        for (line, _) in lines {
-            places.push((self.buffer.len(), line.disk_bytes()));
-            line.encode(&mut self.buffer);
+        self.buffer.resize(FRAME_HEADER_BYTES, 0);
+        let mut locations = Vec::with_capacity(pending.len());
+        for (record, _) in pending {
+            locations.push((self.buffer.len(), record.disk_bytes()));
+            record.encode(&mut self.buffer);
         }
         let bytes = self.buffer.len().next_multiple_of(FRAME_ALIGN) as u64;
-        if self.end + bytes + FRAME_HEAD as u64 > self.segment.header.file_bytes {
+        if self.end + bytes + FRAME_HEADER_BYTES as u64 > self.segment.header.file_bytes {
             self.roll_over()?;
         }
-        seal_batch(self.segment.place(self.end), self.next_sequence, records, &mut self.buffer);
+        finish_batch(self.segment.frame_location(self.end), self.next_sequence, records, &mut self.buffer);
         let write = self.segment.file.write_all_at(&self.buffer, self.end);
         write.map_err(WalError::failed("writing", &self.segment.path))?;
         let (segment, end) = (self.segment.header.number, self.end);
-        let place = |(at, bytes): (usize, usize)| DiskPlace {
+        let to_location = |(at, bytes): (usize, usize)| DiskLocation {
             segment,
             offset: u32::try_from(end + at as u64).expect("a segment is smaller than 4 GiB"),
             bytes: u32::try_from(bytes).expect("a record is smaller than its segment"),
         };
-        Ok(places.into_iter().map(place).collect())
+        Ok(locations.into_iter().map(to_location).collect())
     }
 
-    /// Tells everybody that a batch is durable, and deletes what it gave up.
-    fn settle(&mut self, taken: &Taken, places: &[DiskPlace], sync: Duration) -> Result<(), WalError> {
+    /// Announces that a batch is durable, and deletes the segments that it retired.
+    fn finish_commit(
+        &mut self,
+        batch: &PendingBatch,
+        locations: &[DiskLocation],
+        sync: Duration,
+    ) -> Result<(), WalError> {
         let core = self.core.clone();
         let mut state = core.lock();
-        for ((line, was), now) in taken.lines.iter().zip(places) {
-            state.index.settle(line, *was, *now);
+        for ((record, old), new) in batch.records.iter().zip(locations) {
+            state.index.mark_written(record, *old, *new);
         }
         state.index.evict(core.options.cache_bytes_max);
         let mut retired = Vec::new();
         while let Some(oldest) =
-            state.segments.first_entry().filter(|oldest| Some(*oldest.key()) < taken.floor)
+            state.segments.first_entry().filter(|oldest| Some(*oldest.key()) < batch.floor)
         {
             retired.push(oldest.remove());
         }
         state.stats.commits += 1;
-        state.stats.records += taken.lines.len() as u64 - taken.carried;
-        state.stats.carried += taken.carried;
+        state.stats.records += batch.records.len() as u64 - batch.relocated;
+        state.stats.relocated += batch.relocated;
         state.stats.written_bytes += self.buffer.len() as u64;
         state.stats.sync_us += sync.as_micros() as u64;
         let until = Instant::now() + (sync / GATHER_FRACTION).min(GATHER_MAX);
-        self.gather = Gather { until, records: taken.lines.len() + state.queue.len() };
+        self.gather = GatherWindow { until, records: batch.records.len() + state.queue.len() };
         let idle = state.queue.is_empty();
         drop(state);
-        core.room.add_permits(taken.cost);
-        core.reached.send_replace(Reached::Durable(taken.upto));
+        core.queue_permits.add_permits(batch.cost);
+        core.durability.send_replace(DurabilityState::Durable(batch.upto));
         if idle {
-            self.mark()?;
+            self.write_mark()?;
         }
         for segment in retired {
             if let Err(error) = std::fs::remove_file(&segment.path) {
-                // It is given up: the next start tries again.
+                // The segment is retired, so the next start retries the deletion.
                 tracing::warn!(file = %segment.path.display(), %error, "cannot delete an old segment");
             }
         }
         Ok(())
     }
 
-    /// Leaves a sign behind the last batch that it is durable.
-    fn mark(&mut self) -> Result<(), WalError> {
-        if self.next_sequence == 1 || self.end + FRAME_HEAD as u64 > self.segment.header.file_bytes {
+    /// Writes a mark after the last batch, to record that it is durable.
+    fn write_mark(&mut self) -> Result<(), WalError> {
+        if self.next_sequence == 1 || self.end + FRAME_HEADER_BYTES as u64 > self.segment.header.file_bytes {
             return Ok(());
         }
-        let mark = mark(self.segment.place(self.end), self.next_sequence - 1);
+        let mark = encode_mark(self.segment.frame_location(self.end), self.next_sequence - 1);
         let write = self.segment.file.write_all_at(&mark, self.end);
         write.map_err(WalError::failed("writing", &self.segment.path))
     }
 
     fn roll_over(&mut self) -> Result<(), WalError> {
         let options = &self.core.options;
-        let prepared = match std::mem::replace(&mut self.next, Next::Unprepared { not_before: None }) {
-            Next::Ready(file) => Ok(file),
-            Next::Preparing(preparation) => preparation.finish(),
-            Next::Unprepared { .. } => super::segment::prepare(&self.core.dir, options.segment_bytes),
+        let prepared = match std::mem::replace(&mut self.next, NextSegment::Unprepared { not_before: None }) {
+            NextSegment::Ready(file) => Ok(file),
+            NextSegment::Preparing(preparation) => preparation.finish(),
+            NextSegment::Unprepared { .. } => super::segment::prepare(&self.core.dir, options.segment_bytes),
         };
-        let header = Header {
+        let header = SegmentHeader {
             number: self.segment.header.number + 1,
             disk: self.segment.header.disk,
             file_bytes: options.segment_bytes,
@@ -295,29 +317,31 @@ impl Writer {
         Ok(())
     }
 
-    /// What has come of preparing the next segment, if that is over, or has to be waited for.
-    fn prepared(&mut self, may_wait: bool) -> Option<io::Result<File>> {
-        let waits = may_wait && self.end > self.segment.header.file_bytes / PREPARED_AT_FRACTION;
-        if !matches!(&self.next, Next::Preparing(preparation) if waits || preparation.is_finished()) {
+    /// Returns the result of preparing the next segment, if it has finished or is overdue and `may_wait` is
+    /// set.
+    fn take_prepared(&mut self, may_wait: bool) -> Option<io::Result<File>> {
+        let must_wait = may_wait && self.end > self.segment.header.file_bytes / AWAIT_PREPARED_AT_FRACTION;
+        if !matches!(&self.next, NextSegment::Preparing(preparation) if must_wait || preparation.is_finished())
+        {
             return None;
         }
-        let unprepared = Next::Unprepared { not_before: Some(Instant::now() + DISK_FULL_RETRY) };
+        let unprepared = NextSegment::Unprepared { not_before: Some(Instant::now() + DISK_FULL_RETRY) };
         match std::mem::replace(&mut self.next, unprepared) {
-            Next::Preparing(preparation) => Some(preparation.finish()),
-            Next::Ready(_) | Next::Unprepared { .. } => None,
+            NextSegment::Preparing(preparation) => Some(preparation.finish()),
+            NextSegment::Ready(_) | NextSegment::Unprepared { .. } => None,
         }
     }
 
-    /// Has the next segment prepared in time, and notes whether the disk has room for it.
-    fn look_after_next(
+    /// Starts preparing the next segment when it is due, and records whether the disk has space for it.
+    fn update_next_segment(
         &mut self,
-        state: &mut State,
+        state: &mut WalState,
         prepared: Option<io::Result<File>>,
     ) -> Result<(), WalError> {
         let failed = WalError::failed("preparing a segment after", &self.segment.path);
         match prepared.map(|prepared| prepared.map_err(&failed)) {
             Some(Ok(file)) => {
-                self.next = Next::Ready(file);
+                self.next = NextSegment::Ready(file);
                 state.disk_full = false;
             }
             Some(Err(WalError::DiskFull { dir, .. })) => {
@@ -330,27 +354,27 @@ impl Writer {
             None => {}
         }
         let due = self.end > self.segment.header.file_bytes / PREPARE_AT_FRACTION;
-        if let Next::Unprepared { not_before } = &self.next
+        if let NextSegment::Unprepared { not_before } = &self.next
             && due
             && not_before.is_none_or(|at| Instant::now() >= at)
         {
-            let start = Preparation::start(self.core.dir.clone(), self.core.options.segment_bytes);
-            self.next = Next::Preparing(start.map_err(&failed)?);
+            let start = SegmentPreparation::start(self.core.dir.clone(), self.core.options.segment_bytes);
+            self.next = NextSegment::Preparing(start.map_err(&failed)?);
         }
         Ok(())
     }
 }
 
-/// Ends the log should the writer panic, so that nobody waits for ever.
-struct EndGuard {
-    core: Arc<Core>,
+/// A guard that stops the log if the writer panics, so that no caller waits forever.
+struct PanicGuard {
+    core: Arc<WalCore>,
 }
 
-impl Drop for EndGuard {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let source = Arc::new(io::Error::other("the writer panicked"));
-            self.core.end(WalError::Failed { step: "writing", file: self.core.dir.to_path_buf(), source });
+            self.core.stop(WalError::Failed { step: "writing", file: self.core.dir.to_path_buf(), source });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The data directory: one process at a time, and small files that are there whole or not at all.
+//! Tests of the data directory's lock and atomic file writes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -6,18 +6,18 @@ use std::os::unix::fs::PermissionsExt;
 use shardloom_store::{DataDir, DataDirError};
 
 #[test]
-fn second_owner_is_refused_until_the_first_is_gone() {
+fn second_open_is_rejected_while_locked() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node");
     let first = DataDir::open(&path).unwrap();
-    let refused = DataDir::open(&path).unwrap_err();
-    assert!(matches!(refused, DataDirError::InUse(_)), "{refused}");
+    let rejection = DataDir::open(&path).unwrap_err();
+    assert!(matches!(rejection, DataDirError::InUse(_)), "{rejection}");
     drop(first);
     DataDir::open(&path).unwrap();
 }
 
 #[test]
-fn private_file_is_replaced_whole_and_its_owners_alone() {
+fn write_private_replaces_and_restricts_file() {
     let dir = tempfile::tempdir().unwrap();
     let data = DataDir::open(&dir.path().join("node")).unwrap();
     data.write_private("admin.token", b"first and longer").unwrap();
@@ -31,7 +31,7 @@ fn private_file_is_replaced_whole_and_its_owners_alone() {
 }
 
 #[test]
-fn draft_left_by_a_crash_is_in_nobodys_way() {
+fn leftover_temp_file_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let data = DataDir::open(dir.path()).unwrap();
     fs::write(data.join(".admin.token.tmp"), "half a tok").unwrap();
@@ -41,7 +41,7 @@ fn draft_left_by_a_crash_is_in_nobodys_way() {
 }
 
 #[test]
-fn directory_that_was_open_to_others_is_closed() {
+fn open_restricts_permissions() {
     let dir = tempfile::tempdir().unwrap();
     let set =
         |path: &std::path::Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
@@ -52,7 +52,7 @@ fn directory_that_was_open_to_others_is_closed() {
     let data = DataDir::open(dir.path()).unwrap();
     let mode = |path: &std::path::Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(data.path()), mode(&key)), (0o700, 0o600));
-    // Databases make their files themselves, and the directory may be another user's.
+    // Databases create their own files, and the directory may belong to another user.
     fs::create_dir(data.join("database")).unwrap();
     fs::write(data.join("database/rows"), "secret").unwrap();
     assert_eq!((mode(&data.join("database")), mode(&data.join("database/rows"))), (0o700, 0o600));

@@ -1,4 +1,4 @@
-//! Tables over sled: what was checkpointed is there, and what is damaged is said to be.
+//! Tests of tables over sled: checkpointed data persists, and damage is reported.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use shardloom_store::db::VALUE_BYTES_MAX;
-use shardloom_store::{Batch, Db, DbError, DiskSpace, SpaceMarks, Table};
+use shardloom_store::{Batch, Db, DbError, DiskSpace, SpaceWatermarks, Table};
 
-use crate::world::{Image, silence_sled};
+use crate::fixtures::{DiskImage, silence_sled};
 
 fn open(dir: &Path) -> (Db, Table) {
     let db = Db::open(dir, "raft").unwrap();
@@ -17,12 +17,12 @@ fn open(dir: &Path) -> (Db, Table) {
     (db, table)
 }
 
-fn all(table: &Table) -> Vec<(Bytes, Bytes)> {
+fn read_all(table: &Table) -> Vec<(Bytes, Bytes)> {
     table.scan_from(b"", usize::MAX).unwrap()
 }
 
 #[test]
-fn values_are_there_after_a_checkpoint_and_a_new_start() {
+fn checkpointed_values_survive_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let (db, table) = open(&dir.path().join("raft.db"));
     table.put(b"b", b"two").unwrap();
@@ -35,16 +35,16 @@ fn values_are_there_after_a_checkpoint_and_a_new_start() {
     drop((db, table));
     let (db, table) = open(&dir.path().join("raft.db"));
     assert_eq!(db.checkpoints(), 2);
-    assert_eq!(all(&table), [("a".into(), "one".into()), ("b".into(), "two".into())]);
+    assert_eq!(read_all(&table), [("a".into(), "one".into()), ("b".into(), "two".into())]);
     assert_eq!(table.get(b"a").unwrap(), Some("one".into()));
     assert_eq!(table.get(b"c").unwrap(), None);
     assert_eq!(table.scan(&b"a"[..]..&b"b"[..], 10).unwrap(), [("a".into(), "one".into())]);
     assert_eq!(table.scan_from(b"", 1).unwrap().len(), 1);
-    assert_eq!(all(&db.table("state2").unwrap()), [("a".into(), "other".into())]);
+    assert_eq!(read_all(&db.table("state2").unwrap()), [("a".into(), "other".into())]);
 }
 
 #[test]
-fn batch_is_applied_whole_or_not_at_all() {
+fn batch_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
     let (_db, table) = open(&dir.path().join("raft.db"));
     table.put(b"old", b"1").unwrap();
@@ -52,21 +52,21 @@ fn batch_is_applied_whole_or_not_at_all() {
     batch.put("new", "2");
     batch.remove("old");
     table.apply(batch.clone()).unwrap();
-    assert_eq!(all(&table), [("new".into(), "2".into())]);
+    assert_eq!(read_all(&table), [("new".into(), "2".into())]);
     batch.put("large", vec![0; 61 << 10]);
     batch.remove("new");
     assert!(matches!(table.apply(batch), Err(DbError::TooLarge { .. })));
-    assert_eq!(all(&table), [("new".into(), "2".into())]);
+    assert_eq!(read_all(&table), [("new".into(), "2".into())]);
 }
 
 #[test]
-fn large_value_is_split_replaced_and_removed() {
+fn large_value_round_trip() {
     let dir = tempfile::tempdir().unwrap();
     let (db, table) = open(&dir.path().join("raft.db"));
     let snapshot: Vec<u8> = (0..500_000u32).map(|byte| ((byte * 7) >> 3) as u8).collect();
     table.put_large(b"snapshot", &snapshot).unwrap();
     table.put_large(b"snap", b"").unwrap();
-    assert!(all(&table).is_empty());
+    assert!(read_all(&table).is_empty());
     db.checkpoint().unwrap();
     drop((db, table));
     let (_db, table) = open(&dir.path().join("raft.db"));
@@ -80,17 +80,17 @@ fn large_value_is_split_replaced_and_removed() {
 }
 
 #[test]
-fn databases_and_names_are_not_mixed_up() {
+fn wrong_names_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(&dir.path().join("raft.db")));
-    let refused = Db::open(&dir.path().join("raft.db"), "gossip").unwrap_err();
-    assert!(matches!(refused, DbError::Foreign { .. }), "{refused}");
+    let rejection = Db::open(&dir.path().join("raft.db"), "gossip").unwrap_err();
+    assert!(matches!(rejection, DbError::WrongDatabase { .. }), "{rejection}");
     let (db, _) = open(&dir.path().join("raft.db"));
     assert!(matches!(db.table("a\0b"), Err(DbError::TableName(_))));
 }
 
 #[test]
-fn database_whose_making_was_cut_short_is_made_anew() {
+fn interrupted_creation_starts_over() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("raft.db.new")).unwrap();
     fs::write(dir.path().join("raft.db.new").join("db"), "half").unwrap();
@@ -100,31 +100,32 @@ fn database_whose_making_was_cut_short_is_made_anew() {
 }
 
 #[test]
-fn snapshots_that_were_cut_short_are_removed_before_the_database_is_opened() {
+fn open_removes_unfinished_snapshots() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("raft.db");
     let (db, _) = open(&path);
     db.checkpoint().unwrap();
     let checkpoints = db.checkpoints();
     drop(db);
-    // sled would take it for its newest one.
-    let begun = path.join("snap.000000000FFFFFFF.generating");
-    fs::write(&begun, "half").unwrap();
+    // sled would mistake this for its newest snapshot.
+    let unfinished = path.join("snap.000000000FFFFFFF.generating");
+    fs::write(&unfinished, "half").unwrap();
     assert_eq!(open(&path).0.checkpoints(), checkpoints);
-    assert!(!begun.exists());
+    assert!(!unfinished.exists());
 }
 
-/// The files of a database directory, those of its subdirectories left out: values are too small for them.
-fn image(dir: &Path) -> Image {
+/// Returns the files of a database directory. Skips subdirectories, because the values are too small to be
+/// stored there.
+fn image(dir: &Path) -> DiskImage {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
     let files = entries.filter(|entry| entry.file_type().unwrap().is_file());
-    Image(
+    DiskImage(
         files.map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap())).collect(),
     )
 }
 
 #[test]
-fn flipped_bits_are_reported_or_change_nothing() {
+fn bit_flips_are_reported_or_harmless() {
     let dir = tempfile::tempdir().unwrap();
     let (home, copy) = (dir.path().join("home"), dir.path().join("copy"));
     let (db, table) = open(&home);
@@ -135,7 +136,7 @@ fn flipped_bits_are_reported_or_change_nothing() {
         }
     }
     let checkpoints = db.checkpoint().unwrap();
-    let seen = all(&table);
+    let expected = read_all(&table);
     drop((db, table));
     let good = image(&home);
     let used: Vec<_> = good
@@ -145,8 +146,8 @@ fn flipped_bits_are_reported_or_change_nothing() {
             (0..bytes.len()).filter(|at| bytes[*at] != 0).map(|at| (name.clone(), at)).collect::<Vec<_>>()
         })
         .collect();
-    good.put(&copy);
-    assert_eq!(all(&open(&copy).1), seen, "the copy is good before it is harmed");
+    good.restore(&copy);
+    assert_eq!(read_all(&open(&copy).1), expected, "the copy is good before it is harmed");
     let (mut reported, mut harmless) = (0, 0);
     let started = Instant::now();
     silence_sled();
@@ -154,11 +155,11 @@ fn flipped_bits_are_reported_or_change_nothing() {
         let (name, at) = &used[case * 7919 % used.len()];
         let mut flipped = good.clone();
         flipped.0.get_mut(name).unwrap()[*at] ^= 1 << (case % 8);
-        flipped.put(&copy);
+        flipped.restore(&copy);
         match Db::open(&copy, "raft") {
             Ok(db) if db.checkpoints() < checkpoints => reported += 1,
             Ok(db) => {
-                assert_eq!(all(&db.table("state").unwrap()), seen, "byte {at} of {name}");
+                assert_eq!(read_all(&db.table("state").unwrap()), expected, "byte {at} of {name}");
                 harmless += 1;
             }
             Err(error) => {
@@ -173,7 +174,7 @@ fn flipped_bits_are_reported_or_change_nothing() {
 }
 
 #[test]
-fn database_cut_short_is_reported() {
+fn truncation_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (home, copy) = (dir.path().join("home"), dir.path().join("copy"));
     let (db, table) = open(&home);
@@ -186,10 +187,10 @@ fn database_cut_short_is_reported() {
         let mut short = image(&home);
         let file = short.0.get_mut("db").unwrap();
         file.truncate(file.len() * parts / 8);
-        short.put(&copy);
+        short.restore(&copy);
         if let Ok(db) = Db::open(&copy, "raft") {
             assert!(
-                db.checkpoints() < checkpoints || all(&db.table("state").unwrap()).len() == 100,
+                db.checkpoints() < checkpoints || read_all(&db.table("state").unwrap()).len() == 100,
                 "{parts}/8"
             );
         }
@@ -197,13 +198,13 @@ fn database_cut_short_is_reported() {
 }
 
 #[test]
-fn a_database_opens_at_once_after_its_last_handle_is_gone() {
-    // Many at a time, so that what sled does in the background comes late.
+fn database_reopens_immediately_after_drop() {
+    // Use many threads, so that sled's background work is delayed.
     std::thread::scope(|scope| {
         for _ in 0..16 {
             scope.spawn(|| {
                 for _ in 0..20 {
-                    // Removed after each round: sled takes room for a whole segment at once.
+                    // Removed after each round, because sled allocates a whole segment at once.
                     let parent = tempfile::tempdir().unwrap();
                     let dir = parent.path().join("raft.db");
                     (0..3).for_each(|_| drop(Db::open(&dir, "raft").unwrap()));
@@ -214,42 +215,42 @@ fn a_database_opens_at_once_after_its_last_handle_is_gone() {
 }
 
 #[test]
-fn room_is_reserved_ahead_of_what_is_written_and_not_again_while_it_lasts() {
-    const ROOM_BYTES: u64 = 8 << 20;
+fn space_is_preallocated_only_when_needed() {
+    const RESERVE_BYTES: u64 = 8 << 20;
     let dir = tempfile::tempdir().unwrap();
-    let space = DiskSpace::open(dir.path(), SpaceMarks::default()).unwrap();
+    let space = DiskSpace::open(dir.path(), SpaceWatermarks::default()).unwrap();
     let (db, table) = open(&dir.path().join("raft.db"));
     let file = dir.path().join("raft.db/db");
-    let beyond_its_end = || {
+    let preallocated = || {
         let found = fs::metadata(&file).unwrap();
         (found.blocks() * 512).saturating_sub(found.len())
     };
-    db.make_room(&space, ROOM_BYTES).unwrap();
-    let (reserved, end) = (beyond_its_end(), fs::metadata(&file).unwrap().len());
-    assert!(reserved >= ROOM_BYTES, "{reserved}");
-    db.make_room(&space, ROOM_BYTES).unwrap();
-    assert_eq!(beyond_its_end(), reserved);
-    // Written full, it is reserved anew.
+    db.reserve_space(&space, RESERVE_BYTES).unwrap();
+    let (reserved, end) = (preallocated(), fs::metadata(&file).unwrap().len());
+    assert!(reserved >= RESERVE_BYTES, "{reserved}");
+    db.reserve_space(&space, RESERVE_BYTES).unwrap();
+    assert_eq!(preallocated(), reserved);
+    // Once the space is used up, more is preallocated.
     let mut key = 0_u32;
-    while fs::metadata(&file).unwrap().len() < end + 2 * ROOM_BYTES {
+    while fs::metadata(&file).unwrap().len() < end + 2 * RESERVE_BYTES {
         table.put(&key.to_be_bytes(), &[key as u8; 4000]).unwrap();
         key += 1;
         if key.is_multiple_of(500) {
             db.checkpoint().unwrap();
         }
     }
-    db.make_room(&space, ROOM_BYTES).unwrap();
-    assert!(beyond_its_end() >= ROOM_BYTES);
-    assert!(db.make_room(&space, space.report().free_bytes).unwrap_err().is_no_room());
+    db.reserve_space(&space, RESERVE_BYTES).unwrap();
+    assert!(preallocated() >= RESERVE_BYTES);
+    assert!(db.reserve_space(&space, space.report().free_bytes).unwrap_err().is_no_space());
 }
 
-/// What is in other files than the one that a checkpoint makes durable, and for which room is reserved.
-fn files_beside(dir: &Path) -> usize {
+/// Counts sled's blob files, which a checkpoint does not sync and for which no space is preallocated.
+fn blob_count(dir: &Path) -> usize {
     fs::read_dir(dir.join("blobs")).unwrap().count()
 }
 
 #[test]
-fn the_largest_values_and_keys_side_by_side_are_in_the_one_file_that_a_checkpoint_makes_durable() {
+fn largest_rows_create_no_blob_files() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.db");
     let (db, table) = open(&path);
@@ -258,7 +259,7 @@ fn the_largest_values_and_keys_side_by_side_are_in_the_one_file_that_a_checkpoin
         for number in 0..200 {
             table.put(&key(number * 7 % 200), &vec![round; VALUE_BYTES_MAX]).unwrap();
         }
-        assert_eq!(files_beside(&path), 0, "round {round}");
+        assert_eq!(blob_count(&path), 0, "round {round}");
         db.checkpoint().unwrap();
         // Pages with few values left are merged with their neighbours.
         (0..200).filter(|number| number % 8 != 0).for_each(|number| table.remove(&key(number)).unwrap());
@@ -267,22 +268,22 @@ fn the_largest_values_and_keys_side_by_side_are_in_the_one_file_that_a_checkpoin
     (0..2000).for_each(|number| table.put(&key(number), b"").unwrap());
     table.put_large(b"snapshot", &vec![1; 4 << 20]).unwrap();
     db.checkpoint().unwrap();
-    assert_eq!(files_beside(&path), 0);
+    assert_eq!(blob_count(&path), 0);
 }
 
 #[test]
-fn a_database_of_small_segments_is_copied_into_one_of_large_ones() {
+fn small_segments_are_migrated() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.db");
     let (db, table) = open(&path);
     (0..100_u32).for_each(|key| table.put(&key.to_be_bytes(), &[key as u8; 40 << 10]).unwrap());
-    let (checkpoints, expected) = (db.checkpoint().unwrap(), all(&table));
+    let (checkpoints, expected) = (db.checkpoint().unwrap(), read_all(&table));
     drop((db, table));
 
-    // As the first builds made it.
+    // Create the database as early builds did.
     let small = dir.path().join("small.db");
     let copy = sled::Config::new().path(&small).segment_size(512 << 10).open().unwrap();
-    // sled gives up its lock a moment after its last handle is dropped.
+    // sled releases its lock a moment after its last handle is dropped.
     let until = Instant::now() + Duration::from_secs(30);
     let from = loop {
         match sled::Config::new().path(&path).segment_size(8 << 20).open() {
@@ -293,14 +294,14 @@ fn a_database_of_small_segments_is_copied_into_one_of_large_ones() {
     from.iter().map(Result::unwrap).for_each(|(key, value)| drop(copy.insert(key, value).unwrap()));
     copy.flush().unwrap();
     drop((from, copy));
-    assert_ne!(files_beside(&small), 0, "such values were in files of their own");
+    assert_ne!(blob_count(&small), 0, "such values were in files of their own");
 
     for _ in 0..2 {
-        // What a crash in the midst of the copying has left.
+        // Simulate a crash during the copy.
         fs::create_dir(dir.path().join("small.db.new")).unwrap();
         let (db, table) = open(&small);
-        assert_eq!((db.checkpoints(), all(&table)), (checkpoints, expected.clone()));
-        assert_eq!(files_beside(&small), 0);
+        assert_eq!((db.checkpoints(), read_all(&table)), (checkpoints, expected.clone()));
+        assert_eq!(blob_count(&small), 0);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left of the old one");
     }
 }

@@ -1,4 +1,4 @@
-//! A disk that is really full: a small tmpfs, where the test may mount one.
+//! Tests on a disk that is really full: a small tmpfs, if the test is allowed to mount one.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use shardloom_store::{LogId, Record, WalError};
 
-use crate::world::{append, content, open, set};
+use crate::fixtures::{append, content, open, set};
 
-/// A file system of `kib` KiB, for as long as the value lives.
+/// A tmpfs that stays mounted until the value is dropped.
 struct Tmpfs(PathBuf, #[allow(dead_code, reason = "keeps the mount point")] tempfile::TempDir);
 
 impl Tmpfs {
@@ -32,25 +32,25 @@ impl Drop for Tmpfs {
 }
 
 #[tokio::test]
-async fn full_disk_refuses_entries_but_takes_what_frees_room() {
+async fn full_disk_rejects_entries_accepts_purges() {
     let Some(disk) = Tmpfs::mount(64 * 4 + 40) else { return };
     let dir = disk.0.join("wal");
     let (wal, _) = open(&dir);
     let log = LogId(20);
     let mut index = 0;
-    let refused = loop {
+    let rejection = loop {
         match wal.submit(vec![append(log.0, index + 1, vec![1; 1000])]).await {
             Ok(ticket) => {
                 ticket.durable().await.unwrap();
                 index += 1;
             }
-            Err(refused) => break refused,
+            Err(rejection) => break rejection,
         }
         assert!(index < 1000);
     };
-    assert!(matches!(refused, WalError::DiskFull { fatal: false, .. }), "{refused}");
-    assert!(refused.is_disk_full() && refused.is_retryable() && !refused.is_fatal());
-    // Registers and purges go on; with the room that they free, entries do, too.
+    assert!(matches!(rejection, WalError::DiskFull { fatal: false, .. }), "{rejection}");
+    assert!(rejection.is_disk_full() && rejection.is_retryable() && !rejection.is_fatal());
+    // Registers and purges are still accepted. Once they free space, so are entries.
     wal.submit(vec![set(1, "vote")]).await.unwrap().durable().await.unwrap();
     wal.submit(vec![Record::Purge { log, upto: index - 1 }]).await.unwrap().durable().await.unwrap();
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -63,35 +63,35 @@ async fn full_disk_refuses_entries_but_takes_what_frees_room() {
         }
         let _ = tokio::time::timeout(Duration::from_millis(20), progress.changed()).await;
     }
-    let seen = content(&wal).unwrap();
+    let expected = content(&wal).unwrap();
     wal.close().unwrap();
-    assert_eq!(content(&open(&dir).0).unwrap(), seen);
+    assert_eq!(content(&open(&dir).0).unwrap(), expected);
 }
 
 #[tokio::test]
-async fn disk_full_to_the_last_reserve_ends_the_log() {
+async fn exhausted_reserve_is_fatal() {
     let Some(disk) = Tmpfs::mount(64 + 20) else { return };
     let dir = disk.0.join("wal");
     let (wal, _) = open(&dir);
     let mut written = 0u8;
-    let why = loop {
-        let ended = match wal.submit(vec![set(u64::from(written), vec![written; 2000])]).await {
+    let error = loop {
+        let failure = match wal.submit(vec![set(u64::from(written), vec![written; 2000])]).await {
             Ok(ticket) => ticket.durable().await.err(),
-            Err(why) => Some(why),
+            Err(error) => Some(error),
         };
-        match ended {
-            Some(why) => break why,
+        match failure {
+            Some(error) => break error,
             None => written += 1,
         }
     };
-    assert!(matches!(why, WalError::DiskFull { fatal: true, .. }), "{why}");
-    assert!(why.is_fatal() && why.is_disk_full());
-    assert_eq!(why.exit_code(), 73);
+    assert!(matches!(error, WalError::DiskFull { fatal: true, .. }), "{error}");
+    assert!(error.is_fatal() && error.is_disk_full());
+    assert_eq!(error.exit_code(), 73);
     assert!(wal.submit(vec![set(1, "x")]).await.is_err());
     assert!(wal.read(LogId(0), 0..1, 1).is_err());
     assert!(wal.close().is_err());
     drop(wal);
-    // What was acknowledged is there.
+    // Acknowledged writes survive.
     let (wal, _) = open(&dir);
     for slot in 0..written {
         assert_eq!(wal.register(u64::from(slot)).unwrap(), vec![slot; 2000]);
@@ -99,10 +99,10 @@ async fn disk_full_to_the_last_reserve_ends_the_log() {
 }
 
 #[test]
-fn log_is_not_made_on_a_disk_without_room_for_it() {
+fn create_fails_without_space() {
     let Some(disk) = Tmpfs::mount(32) else { return };
     let dir = disk.0.join("wal");
-    let refused = shardloom_store::Wal::open(&dir, crate::world::small()).unwrap_err();
-    assert!(refused.is_disk_full(), "{refused}");
-    assert!(crate::world::segment_files(&dir).is_empty());
+    let rejection = shardloom_store::Wal::open(&dir, crate::fixtures::small_options()).unwrap_err();
+    assert!(rejection.is_disk_full(), "{rejection}");
+    assert!(crate::fixtures::segment_files(&dir).is_empty());
 }

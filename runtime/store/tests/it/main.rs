@@ -1,13 +1,13 @@
-//! The store, on real files.
+//! Tests of the store on real files.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod care;
+mod cleaning;
 mod data_dir;
 mod db;
+mod db_recovery;
 mod disk_full;
+mod fixtures;
 mod model;
-mod space;
 mod tail;
 mod wal;
-mod world;

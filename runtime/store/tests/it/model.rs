@@ -1,4 +1,4 @@
-//! Many logs against a plain model, through reopening, cleaning and crashes.
+//! Checks many logs against a simple model, across reopening, cleaning and crashes.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use shardloom_store::{LogId, Record, Wal, WalError};
 
-use crate::world::{Content, Image, append, batches, content, open, small};
+use crate::fixtures::{DiskImage, WalContent, append, batches, content, open, small_options};
 
-/// What a case does.
+/// An operation in a test case.
 #[derive(Clone, Debug)]
-enum Step {
-    /// Submits some records, made to fit: kind, log or slot, size.
+enum WalOp {
+    /// Submits records derived from (kind, log or slot, size), adjusted to be valid.
     Submit(Vec<(u8, u8, u16)>),
-    /// Closes and opens.
+    /// Closes and reopens the log.
     Reopen,
     /// Opens a copy in which the deletions since the last start did not reach the disk.
     Undelete,
@@ -24,19 +24,19 @@ enum Step {
     Tear(u8),
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<WalOp>> {
     let records = prop::collection::vec((0u8..16, 0u8..6, 0u16..3000), 1..5);
     let step = prop_oneof![
-        60 => records.prop_map(Step::Submit),
-        2 => Just(Step::Reopen),
-        1 => Just(Step::Undelete),
-        2 => (1u8..6).prop_map(Step::Tear),
+        60 => records.prop_map(WalOp::Submit),
+        2 => Just(WalOp::Reopen),
+        1 => Just(WalOp::Undelete),
+        2 => (1u8..6).prop_map(WalOp::Tear),
     ];
     prop::collection::vec(step, 1..250)
 }
 
-/// Makes a record that fits the model, and applies it to it.
-fn record(model: &mut Content, (kind, key, size): (u8, u8, u16), count: u64) -> Record {
+/// Builds a record that is valid for the model, and applies it to the model.
+fn next_record(model: &mut WalContent, (kind, key, size): (u8, u8, u16), count: u64) -> Record {
     let (log, slot) = (LogId(u64::from(key)), u64::from(key));
     let payload = Bytes::from([&count.to_le_bytes()[..], &vec![key; usize::from(size)]].concat());
     match (kind, model.logs.get_mut(&log.0)) {
@@ -58,8 +58,8 @@ fn record(model: &mut Content, (kind, key, size): (u8, u8, u16), count: u64) -> 
         }
         (6..=7, Some((base, entries))) => {
             let upto = *base + u64::from(size) % (entries.len() as u64 + 3);
-            let gone = (upto - *base).min(entries.len() as u64);
-            entries.drain(..gone as usize);
+            let purged = (upto - *base).min(entries.len() as u64);
+            entries.drain(..purged as usize);
             *base = upto;
             Record::Purge { log, upto }
         }
@@ -75,25 +75,25 @@ fn record(model: &mut Content, (kind, key, size): (u8, u8, u16), count: u64) -> 
     }
 }
 
-fn read_back(dir: &Path, image: &Image) -> Result<Content, WalError> {
-    image.put(dir);
-    let (wal, _) = Wal::open(dir, small())?;
+fn read_back(dir: &Path, image: &DiskImage) -> Result<WalContent, WalError> {
+    image.restore(dir);
+    let (wal, _) = Wal::open(dir, small_options())?;
     content(&wal)
 }
 
-/// Runs one case; how many segments came to be deleted.
-async fn run(steps: Vec<Step>) -> usize {
+/// Runs one case, and returns the number of segments deleted.
+async fn run(steps: Vec<WalOp>) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let (home, copy) = (dir.path().join("wal"), dir.path().join("copy"));
     let (mut wal, _) = open(&home);
-    let (mut model, mut count, mut deleted) = (Content::default(), 0, 0);
-    let mut start = Image(BTreeMap::new());
+    let (mut model, mut count, mut deleted) = (WalContent::default(), 0, 0);
+    let mut start = DiskImage(BTreeMap::new());
     let mut states = vec![model.clone()];
     for step in steps {
-        if let Step::Submit(wanted) = step {
+        if let WalOp::Submit(wanted) = step {
             let records = wanted.into_iter().map(|wanted| {
                 count += 1;
-                record(&mut model, wanted, count)
+                next_record(&mut model, wanted, count)
             });
             let _ = wal.submit(records.collect()).await.unwrap();
             states.push(model.clone());
@@ -102,23 +102,23 @@ async fn run(steps: Vec<Step>) -> usize {
         assert_eq!(content(&wal).unwrap(), model, "before closing");
         wal.close().unwrap();
         drop(wal);
-        let image = Image::take(&home);
-        let gone: Vec<_> = start.0.keys().filter(|name| !image.0.contains_key(*name)).cloned().collect();
-        deleted += gone.len();
+        let image = DiskImage::capture(&home);
+        let removed: Vec<_> = start.0.keys().filter(|name| !image.0.contains_key(*name)).cloned().collect();
+        deleted += removed.len();
         match step {
-            Step::Undelete => {
+            WalOp::Undelete => {
                 let mut undeleted = image.clone();
-                for name in gone {
+                for name in removed {
                     undeleted.0.insert(name.clone(), start.0[&name].clone());
                 }
                 assert_eq!(read_back(&copy, &undeleted).unwrap(), model, "undeleted");
             }
-            Step::Tear(newest) if gone.is_empty() => {
+            WalOp::Tear(newest) if removed.is_empty() => {
                 let mut torn = image.clone();
                 let name = torn.0.keys().rfind(|name| name.ends_with(".wal")).unwrap().clone();
                 let segment = torn.last_segment();
                 let frames = batches(segment);
-                // No further back than the last start: before it, segments may have been deleted.
+                // Tear no further back than the last start, because segments may have been deleted before it.
                 let old = start.0.get(&name).map_or(0, |segment| batches(segment).len());
                 let keep = frames.len().saturating_sub(usize::from(newest)).max(old);
                 if let Some((cut, _)) = frames.get(keep) {
@@ -131,7 +131,7 @@ async fn run(steps: Vec<Step>) -> usize {
         }
         wal = open(&home).0;
         assert_eq!(content(&wal).unwrap(), model, "after opening");
-        start = Image::take(&home);
+        start = DiskImage::capture(&home);
         states = vec![model.clone()];
     }
     wal.close().unwrap();
@@ -141,15 +141,15 @@ async fn run(steps: Vec<Step>) -> usize {
 }
 
 #[test]
-fn log_is_what_the_model_says_through_reopening_cleaning_and_tears() {
+fn log_matches_model() {
     let config = ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() };
     let mut runner = TestRunner::new(config);
     let deleted = Cell::new(0);
-    let ran = runner.run(&steps(), |steps| {
+    let result = runner.run(&steps(), |steps| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         deleted.set(deleted.get() + runtime.block_on(run(steps)));
         Ok(())
     });
-    ran.unwrap();
+    result.unwrap();
     assert!(deleted.get() > 20, "{} segments were deleted: the cases are too tame", deleted.get());
 }

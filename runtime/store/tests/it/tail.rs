@@ -1,14 +1,17 @@
-//! Tears are cut off; damage is refused, with file and offset; never is anything else read than what was
-//! written.
+//! Tests that torn tails are truncated, damage is rejected with its file and offset, and reads return only
+//! what was written.
 
 use std::path::Path;
 
 use shardloom_store::{Wal, WalError};
 
-use crate::world::{Content, Image, append, batches, content, open, segment_files, set, small};
+use crate::fixtures::{
+    DiskImage, WalContent, append, batches, content, open, segment_files, set, small_options,
+};
 
-/// A log of a few batches, closed in order; the content after each submission, with its image.
-async fn written(dir: &Path) -> (Vec<Content>, Image) {
+/// Writes a few batches and closes the log cleanly. Returns the content after each submission, and the final
+/// image.
+async fn write_short_log(dir: &Path) -> (Vec<WalContent>, DiskImage) {
     let (wal, _) = open(dir);
     let mut states = vec![content(&wal).unwrap()];
     let submissions = [
@@ -21,36 +24,35 @@ async fn written(dir: &Path) -> (Vec<Content>, Image) {
         states.push(content(&wal).unwrap());
     }
     wal.close().unwrap();
-    (states, Image::take(dir))
+    (states, DiskImage::capture(dir))
 }
 
-/// Opens an image and tells its content.
-fn read_back(dir: &Path, image: &Image) -> Result<Content, WalError> {
-    image.put(dir);
-    let (wal, _) = Wal::open(dir, small())?;
+/// Opens an image and returns its content.
+fn read_back(dir: &Path, image: &DiskImage) -> Result<WalContent, WalError> {
+    image.restore(dir);
+    let (wal, _) = Wal::open(dir, small_options())?;
     content(&wal)
 }
 
 #[tokio::test]
-async fn torn_tail_is_cut_off_at_every_byte() {
+async fn torn_tail_truncated_at_every_byte() {
     let dir = tempfile::tempdir().unwrap();
-    let (states, image) = written(&dir.path().join("wal")).await;
+    let (states, image) = write_short_log(&dir.path().join("wal")).await;
     let copy = dir.path().join("copy");
-    let mut whole = image.clone();
-    let (start, end) = *batches(whole.last_segment()).last().unwrap();
+    let mut intact = image.clone();
+    let (start, end) = *batches(intact.last_segment()).last().unwrap();
     let [.., before, after] = &states[..] else { unreachable!() };
     for cut in start..=end {
-        // The pages up to the cut were written before the crash, or those from the cut on: disks order
-        // nothing.
+        // Disks may reorder writes, so either side of the cut may have been written before the crash.
         for (name, range) in [("head", cut..end + 64), ("tail", start..cut)] {
             let mut torn = image.clone();
             let segment = torn.last_segment();
             segment[end..end + 64].fill(0);
             segment[range].fill(0);
-            let complete = segment[start..end] == whole.last_segment()[start..end];
+            let complete = segment[start..end] == intact.last_segment()[start..end];
             let found = read_back(&copy, &torn).unwrap();
             assert_eq!(&found, if complete { after } else { before }, "{name} {cut}");
-            // What was cut off stays cut off, and the log goes on.
+            // The truncation persists, and the log accepts new writes.
             let (wal, recovery) = open(&copy);
             assert_eq!(recovery.torn_bytes, 0);
             wal.submit(vec![set(4, "on")]).await.unwrap().durable().await.unwrap();
@@ -63,9 +65,9 @@ async fn torn_tail_is_cut_off_at_every_byte() {
 }
 
 #[tokio::test]
-async fn every_flipped_byte_of_what_was_durable_is_refused_with_file_and_offset() {
+async fn corruption_reports_file_and_offset() {
     let dir = tempfile::tempdir().unwrap();
-    let (states, mut image) = written(&dir.path().join("wal")).await;
+    let (states, mut image) = write_short_log(&dir.path().join("wal")).await;
     let copy = dir.path().join("copy");
     let frames = batches(image.last_segment());
     let end = frames.last().unwrap().1;
@@ -84,7 +86,7 @@ async fn every_flipped_byte_of_what_was_durable_is_refused_with_file_and_offset(
                 assert_eq!(file, segment_files(&copy)[0]);
                 let frame = frames.iter().find(|(start, end)| (*start..*end).contains(&at));
                 assert!(frame.map_or(offset < 64, |(start, _)| offset == *start as u64), "{at}: {offset}");
-                assert_eq!(Image::take(&copy), before, "a refused log is left as it was");
+                assert_eq!(DiskImage::capture(&copy), before, "a refused log is left as it was");
             }
             Err(other) => panic!("byte {at}: {other}"),
         }
@@ -92,9 +94,9 @@ async fn every_flipped_byte_of_what_was_durable_is_refused_with_file_and_offset(
 }
 
 #[tokio::test]
-async fn flips_in_a_batch_that_nothing_follows_lose_that_batch_alone() {
+async fn corrupt_unmarked_batch_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
-    let (states, mut image) = written(&dir.path().join("wal")).await;
+    let (states, mut image) = write_short_log(&dir.path().join("wal")).await;
     let (start, end) = *batches(image.last_segment()).last().unwrap();
     image.last_segment()[end..].fill(0);
     for at in start..end {
@@ -104,23 +106,23 @@ async fn flips_in_a_batch_that_nothing_follows_lose_that_batch_alone() {
     }
 }
 
-/// Something that a disk may do to a segment.
-type Harm<'a> = &'a dyn Fn(&mut Vec<u8>);
+/// A function that corrupts a segment.
+type Corruption<'a> = &'a dyn Fn(&mut Vec<u8>);
 
-/// A log of several full segments.
-async fn long(dir: &Path) -> (Content, Image) {
+/// Writes a log of several full segments.
+async fn write_long_log(dir: &Path) -> (WalContent, DiskImage) {
     let (wal, _) = open(dir);
     for index in 1..=40 {
         wal.submit(vec![append(0, index, vec![index as u8; 4000])]).await.unwrap();
     }
     wal.close().unwrap();
-    (content(&wal).unwrap(), Image::take(dir))
+    (content(&wal).unwrap(), DiskImage::capture(dir))
 }
 
 #[tokio::test]
-async fn damage_in_an_older_segment_is_refused() {
+async fn damaged_older_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let (all, image) = long(&dir.path().join("wal")).await;
+    let (all, image) = write_long_log(&dir.path().join("wal")).await;
     let copy = dir.path().join("copy");
     assert_eq!(read_back(&copy, &image).unwrap(), all);
     let names: Vec<_> = image.0.keys().filter(|name| name.ends_with(".wal")).cloned().collect();
@@ -131,48 +133,50 @@ async fn damage_in_an_older_segment_is_refused() {
         let lost_page = |segment: &mut Vec<u8>| segment[start..end].fill(0);
         let lost_page_and_mark = |segment: &mut Vec<u8>| segment[start..].fill(0);
         let short_file = |segment: &mut Vec<u8>| segment.truncate(start);
-        let harms: [Harm<'_>; 4] = [&wrong_bit, &lost_page, &lost_page_and_mark, &short_file];
-        for harm in harms {
+        let corruptions: [Corruption<'_>; 4] = [&wrong_bit, &lost_page, &lost_page_and_mark, &short_file];
+        for corrupt in corruptions {
             let mut damaged = image.clone();
-            harm(damaged.0.get_mut(name).unwrap());
+            corrupt(damaged.0.get_mut(name).unwrap());
             assert!(matches!(read_back(&copy, &damaged), Err(WalError::Damaged { .. })), "{name}");
         }
         let mut damaged = image.clone();
         damaged.0.remove(name);
-        let Err(WalError::Damaged { file, what, .. }) = read_back(&copy, &damaged) else { panic!("{name}") };
+        let Err(WalError::Damaged { file, detail: what, .. }) = read_back(&copy, &damaged) else {
+            panic!("{name}")
+        };
         assert!(file.ends_with(name) && what.contains("missing"), "{} {what}", file.display());
     }
 }
 
 #[tokio::test]
-async fn segment_of_another_disk_is_refused() {
+async fn foreign_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, mut one) = long(&dir.path().join("one")).await;
-    let (_, two) = long(&dir.path().join("two")).await;
+    let (_, mut one) = write_long_log(&dir.path().join("one")).await;
+    let (_, two) = write_long_log(&dir.path().join("two")).await;
     let name = "00000002.wal".to_owned();
     one.0.insert(name.clone(), two.0[&name].clone());
-    let refused = read_back(&dir.path().join("copy"), &one).unwrap_err();
-    assert!(refused.to_string().contains("belongs to disk"), "{refused}");
+    let rejection = read_back(&dir.path().join("copy"), &one).unwrap_err();
+    assert!(rejection.to_string().contains("belongs to disk"), "{rejection}");
 }
 
 #[tokio::test]
-async fn newer_format_version_is_refused_with_a_clear_message() {
+async fn newer_format_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, mut image) = written(&dir.path().join("wal")).await;
+    let (_, mut image) = write_short_log(&dir.path().join("wal")).await;
     let segment = image.last_segment();
     segment[8] = 2;
     let crc = crc32fast::hash(&segment[0..12]);
     segment[12..16].copy_from_slice(&crc.to_le_bytes());
-    let refused = read_back(&dir.path().join("copy"), &image).unwrap_err();
-    assert!(matches!(refused, WalError::NewerVersion { found: 2, known: 1, .. }));
-    assert!(refused.to_string().contains("upgrade Shardloom"), "{refused}");
-    assert!(refused.is_fatal());
+    let rejection = read_back(&dir.path().join("copy"), &image).unwrap_err();
+    assert!(matches!(rejection, WalError::NewerVersion { found: 2, known: 1, .. }));
+    assert!(rejection.to_string().contains("upgrade Shardloom"), "{rejection}");
+    assert!(rejection.is_fatal());
 }
 
 #[tokio::test]
-async fn payload_that_looks_like_the_log_is_a_payload() {
+async fn frame_in_payload_is_not_replayed() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, mut image) = written(&dir.path().join("wal")).await;
+    let (_, mut image) = write_short_log(&dir.path().join("wal")).await;
     let (start, end) = batches(image.last_segment())[1];
     let frame = image.last_segment()[start..end].to_vec();
     let (wal, _) = open(&dir.path().join("wal"));
@@ -184,19 +188,19 @@ async fn payload_that_looks_like_the_log_is_a_payload() {
 }
 
 #[tokio::test]
-async fn entry_damaged_while_the_log_is_open_is_not_handed_out() {
+async fn read_detects_damage_while_open() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     for index in 1..=10 {
         wal.submit(vec![append(0, index, vec![index as u8; 1000])]).await.unwrap();
     }
     wal.submit(vec![]).await.unwrap().durable().await.unwrap();
-    let mut image = Image::take(dir.path());
+    let mut image = DiskImage::capture(dir.path());
     let segment = image.last_segment();
     let at = segment.windows(1000).position(|bytes| bytes == [1; 1000]).unwrap();
     segment[at + 500] ^= 1;
-    // In place: the log holds the file open.
+    // Overwrite in place, because the log holds the file open.
     std::fs::write(&segment_files(dir.path())[0], &*segment).unwrap();
-    let refused = wal.read(shardloom_store::LogId(0), 1..2, 100).unwrap_err();
-    assert!(matches!(refused, WalError::Damaged { .. }), "{refused}");
+    let rejection = wal.read(shardloom_store::LogId(0), 1..2, 100).unwrap_err();
+    assert!(matches!(rejection, WalError::Damaged { .. }), "{rejection}");
 }

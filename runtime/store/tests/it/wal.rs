@@ -1,36 +1,36 @@
-//! The log as its users see it: what is submitted is read, kept, cut and given up.
+//! Tests of the log's public API: submitting, reading, truncating and purging.
 
 use bytes::Bytes;
 use shardloom_sharding::ids::{Boot, ShardId};
 use shardloom_store::{LogId, Record, Wal, WalError, WalOptions};
 
-use crate::world::{append, content, open, set, small};
+use crate::fixtures::{append, content, open, set, small_options};
 
 #[tokio::test]
-async fn submission_is_read_at_once_and_found_again_after_reopening() {
+async fn submission_is_visible_and_survives_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, first) = open(dir.path());
     let ticket = wal.submit(vec![append(0, 1, "a"), append(0, 2, "b"), set(7, "vote")]).await.unwrap();
-    let seen = content(&wal).unwrap();
-    assert_eq!(seen.logs[&0], (0, vec![Bytes::from("a"), Bytes::from("b")]));
+    let expected = content(&wal).unwrap();
+    assert_eq!(expected.logs[&0], (0, vec![Bytes::from("a"), Bytes::from("b")]));
     assert_eq!(wal.register(7), Some(Bytes::from("vote")));
     ticket.durable().await.unwrap();
     drop(wal);
     let (wal, second) = open(dir.path());
-    assert_eq!(content(&wal).unwrap(), seen);
+    assert_eq!(content(&wal).unwrap(), expected);
     assert_eq!((first.boot, second.boot), (Boot(1), Boot(2)));
     assert_eq!(first.disk, second.disk);
     assert_eq!(second.torn_bytes, 0);
 }
 
 #[tokio::test]
-async fn disks_are_told_apart() {
+async fn disk_ids_differ() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     assert_ne!(open(one.path()).1.disk, open(two.path()).1.disk);
 }
 
 #[tokio::test]
-async fn logs_are_cut_purged_and_dropped() {
+async fn truncate_purge_and_drop() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     let log = LogId::shard(ShardId(3));
@@ -46,7 +46,7 @@ async fn logs_are_cut_purged_and_dropped() {
         (wal.purged_index(log), wal.first_index(log), wal.last_index(log)),
         (Some(2), Some(3), Some(4))
     );
-    // A snapshot beyond the end leaves an empty log that goes on behind it.
+    // A snapshot past the end leaves an empty log that continues after it.
     wal.submit(vec![Record::Purge { log, upto: 9 }]).await.unwrap();
     assert_eq!((wal.purged_index(log), wal.first_index(log), wal.last_index(log)), (Some(9), None, Some(9)));
     wal.submit(vec![append(log.0, 10, "ten")]).await.unwrap();
@@ -58,26 +58,26 @@ async fn logs_are_cut_purged_and_dropped() {
 }
 
 #[tokio::test]
-async fn submission_that_does_not_fit_its_log_changes_nothing() {
+async fn invalid_submission_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     wal.submit(vec![append(0, 5, "a"), append(0, 6, "b")]).await.unwrap();
     let before = content(&wal).unwrap();
-    let refused = wal.submit(vec![set(1, "x"), append(0, 8, "gap")]).await.unwrap_err();
-    assert!(matches!(refused, WalError::OutOfOrder { index: 8, expected: 7, .. }), "{refused}");
-    let refused = wal.submit(vec![Record::Truncate { log: LogId(0), from: 4 }]).await.unwrap_err();
-    assert!(matches!(refused, WalError::CutBelowHead { from: 4, first: 5, .. }), "{refused}");
-    let refused = wal.submit(vec![append(1, 0, "index 0")]).await.unwrap_err();
-    assert!(matches!(refused, WalError::OutOfOrder { .. }), "{refused}");
-    let refused = wal.submit(vec![set(shardloom_store::wal::SLOT_RESERVED, "x")]).await.unwrap_err();
-    assert!(matches!(refused, WalError::ReservedSlot { .. }), "{refused}");
-    let refused = wal.submit(vec![set(1, vec![0; 20 << 10])]).await.unwrap_err();
-    assert!(matches!(refused, WalError::TooLarge { bytes_max: 16384, .. }), "{refused}");
+    let rejection = wal.submit(vec![set(1, "x"), append(0, 8, "gap")]).await.unwrap_err();
+    assert!(matches!(rejection, WalError::OutOfOrder { index: 8, expected: 7, .. }), "{rejection}");
+    let rejection = wal.submit(vec![Record::Truncate { log: LogId(0), from: 4 }]).await.unwrap_err();
+    assert!(matches!(rejection, WalError::TruncateBelowFirst { from: 4, first: 5, .. }), "{rejection}");
+    let rejection = wal.submit(vec![append(1, 0, "index 0")]).await.unwrap_err();
+    assert!(matches!(rejection, WalError::OutOfOrder { .. }), "{rejection}");
+    let rejection = wal.submit(vec![set(shardloom_store::wal::SLOT_RESERVED, "x")]).await.unwrap_err();
+    assert!(matches!(rejection, WalError::ReservedSlot { .. }), "{rejection}");
+    let rejection = wal.submit(vec![set(1, vec![0; 20 << 10])]).await.unwrap_err();
+    assert!(matches!(rejection, WalError::TooLarge { bytes_max: 16384, .. }), "{rejection}");
     assert_eq!(content(&wal).unwrap(), before);
 }
 
 #[tokio::test]
-async fn waiting_submissions_keep_their_order_and_all_become_durable() {
+async fn concurrent_submissions_are_ordered_and_durable() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     let mut tasks = tokio::task::JoinSet::new();
@@ -94,34 +94,34 @@ async fn waiting_submissions_keep_their_order_and_all_become_durable() {
     }
     tasks.join_all().await;
     wal.submit(vec![]).await.unwrap().durable().await.unwrap();
-    let seen = content(&wal).unwrap();
-    assert!(seen.logs.values().all(|(base, entries)| *base == 0 && entries.len() == 40));
+    let expected = content(&wal).unwrap();
+    assert!(expected.logs.values().all(|(base, entries)| *base == 0 && entries.len() == 40));
     let stats = wal.stats();
     assert!(stats.commits < 800, "submissions share an fdatasync: {stats:?}");
     wal.close().unwrap();
-    assert_eq!(content(&open(dir.path()).0).unwrap(), seen);
+    assert_eq!(content(&open(dir.path()).0).unwrap(), expected);
 }
 
 #[tokio::test]
-async fn full_queue_refuses_without_waiting() {
+async fn try_submit_rejects_when_queue_full() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     let mut index = 0;
-    // A submission takes the whole queue; whoever comes before it is durable is refused.
-    let refused = loop {
+    // Each submission fills the queue, so the next is rejected until it is durable.
+    let rejection = loop {
         index += 1;
         match wal.try_submit(vec![append(0, index, vec![1; (16 << 10) - 64])]) {
             Ok(_) => assert!(index < 1000, "the disk is never slower than the test"),
-            Err(refused) => break refused,
+            Err(rejection) => break rejection,
         }
     };
-    assert!(matches!(refused, WalError::QueueFull), "{refused}");
-    assert!(refused.is_retryable() && !refused.is_fatal());
+    assert!(matches!(rejection, WalError::QueueFull), "{rejection}");
+    assert!(rejection.is_retryable() && !rejection.is_fatal());
     wal.submit(vec![append(0, index, "later")]).await.unwrap().durable().await.unwrap();
 }
 
 #[tokio::test]
-async fn closed_log_refuses_and_tells_who_waits() {
+async fn close_rejects_submissions_and_wakes_waiters() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     let ticket = wal.submit(vec![append(0, 1, "a")]).await.unwrap();
@@ -150,27 +150,27 @@ async fn progress_counts_submissions_in_order() {
 }
 
 #[test]
-fn options_that_contradict_each_other_are_refused() {
+fn invalid_options_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for options in [
-        WalOptions { segment_bytes: 1 << 10, ..small() },
-        WalOptions { queue_bytes_max: 17 << 10, ..small() },
-        WalOptions { segment_bytes: 1 << 32, ..small() },
+        WalOptions { segment_bytes: 1 << 10, ..small_options() },
+        WalOptions { queue_bytes_max: 17 << 10, ..small_options() },
+        WalOptions { segment_bytes: 1 << 32, ..small_options() },
     ] {
         assert!(matches!(Wal::open(dir.path(), options), Err(WalError::Options(_))));
     }
 }
 
 #[tokio::test]
-async fn segment_size_may_change_between_starts() {
+async fn segment_size_can_change() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     wal.submit(vec![append(0, 1, "a")]).await.unwrap();
     drop(wal);
-    let larger = WalOptions { segment_bytes: 1 << 20, queue_bytes_max: 200 << 10, ..small() };
+    let larger = WalOptions { segment_bytes: 1 << 20, queue_bytes_max: 200 << 10, ..small_options() };
     let (wal, _) = Wal::open(dir.path(), larger).unwrap();
     wal.submit(vec![append(0, 2, vec![2; 150 << 10])]).await.unwrap().durable().await.unwrap();
-    let seen = content(&wal).unwrap();
+    let expected = content(&wal).unwrap();
     drop(wal);
-    assert_eq!(content(&open(dir.path()).0).unwrap(), seen);
+    assert_eq!(content(&open(dir.path()).0).unwrap(), expected);
 }

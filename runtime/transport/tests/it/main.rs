@@ -1,13 +1,13 @@
-//! Peers over real loopback sockets.
+//! Tests of the transport over real loopback sockets.
 
 #![allow(clippy::unwrap_used, reason = "a step that fails is a test that fails")]
 
-mod bounds;
 mod certificates;
-mod hostile;
-mod joining;
-mod orderly;
-mod peers;
+mod delivery;
+mod fixtures;
+mod join;
+mod limits;
+mod protocol_violations;
 mod recovery;
 mod rotation;
 mod threads;

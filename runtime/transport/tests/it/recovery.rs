@@ -1,12 +1,12 @@
-//! Peers that go away and come back.
+//! Tests with peers that fail and recover.
 
 use std::time::{Duration, Instant};
 
-use shardloom_transport::{Class, Delivery, PeerOptions, TransportError};
+use shardloom_transport::{Delivery, PeerOptions, TrafficClass, TransportError};
 
-use crate::peers::{Cluster, Node, PATIENCE, reaches, soon};
+use crate::fixtures::{TEST_TIMEOUT, TestCluster, TestNode, test_deadline, wait_for_count};
 
-fn quick() -> PeerOptions {
+fn short_timeouts() -> PeerOptions {
     PeerOptions {
         idle_max: Duration::from_millis(1500),
         keep_alive: Duration::from_millis(300),
@@ -16,135 +16,142 @@ fn quick() -> PeerOptions {
 }
 
 #[tokio::test]
-async fn a_peer_that_restarts_on_its_port_is_reached_again() {
-    let cluster = Cluster::new(1);
+async fn reconnects_after_peer_restart() {
+    let cluster = TestCluster::new(1);
     let a = cluster.start(1);
     let mut b = cluster.start(2);
-    a.ask(&b, Class::Control, b"x").await.unwrap();
+    a.request(&b, TrafficClass::Control, b"x").await.unwrap();
     for _ in 0..3 {
         let address = b.address();
         b.net.close().await;
-        let Node { key, .. } = b;
-        b = Node::start(&cluster, 2, key, address, PeerOptions::default());
-        assert_eq!(a.ask_patiently(&b, Class::Control, b"again").await, "again");
+        let TestNode { key, .. } = b;
+        b = TestNode::start(&cluster, 2, key, address, PeerOptions::default());
+        assert_eq!(a.request_with_retry(&b, TrafficClass::Control, b"again").await, "again");
     }
 }
 
-/// What the kernel does to a killed process: the socket is gone, and nobody is told. The cut keeps the old
-/// one from telling.
+/// Simulates a killed process, whose socket closes without notifying its peers. The partition keeps the old
+/// node from notifying them.
 #[tokio::test]
-async fn a_peer_that_was_killed_and_restarted_says_so_before_the_idle_timeout() {
-    let cluster = Cluster::new(1);
-    let a = cluster.start_with(1, PeerOptions { idle_max: PATIENCE * 3, ..PeerOptions::default() });
-    let b = cluster.start_with(2, PeerOptions { idle_max: PATIENCE * 3, ..PeerOptions::default() });
-    a.ask(&b, Class::Control, b"x").await.unwrap();
+async fn killed_peer_detected_before_idle_timeout() {
+    let cluster = TestCluster::new(1);
+    let a = cluster.start_with(1, PeerOptions { idle_max: TEST_TIMEOUT * 3, ..PeerOptions::default() });
+    let b = cluster.start_with(2, PeerOptions { idle_max: TEST_TIMEOUT * 3, ..PeerOptions::default() });
+    a.request(&b, TrafficClass::Control, b"x").await.unwrap();
     let address = b.address();
-    b.net.cut_all();
+    b.net.partition_all();
     b.net.close().await;
-    let b = Node::start(&cluster, 2, b.key, address, PeerOptions::default());
-    assert_eq!(a.ask_patiently(&b, Class::Control, b"again").await, "again");
+    let b = TestNode::start(&cluster, 2, b.key, address, PeerOptions::default());
+    assert_eq!(a.request_with_retry(&b, TrafficClass::Control, b"again").await, "again");
 }
 
 #[tokio::test]
-async fn requests_under_way_when_a_peer_dies_fail_as_unknown() {
-    let cluster = Cluster::new(1);
+async fn peer_death_gives_unknown_delivery() {
+    let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
-    let asked = a.ask(&b, Class::Requests, b"hold");
+    let request = a.request(&b, TrafficClass::Requests, b"hold");
     let killed = async {
-        reaches(&b.echo.holding, 1).await;
+        wait_for_count(&b.echo.holding, 1).await;
         b.net.close().await;
     };
-    let (reply, ()) = tokio::join!(asked, killed);
+    let (reply, ()) = tokio::join!(request, killed);
     let error = reply.unwrap_err();
     assert!(matches!(error, TransportError::Lost { delivery: Delivery::Unknown, .. }), "{error}");
     assert!(error.to_string().contains("closing"), "{error}");
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_there_fails_the_dial_and_then_at_once() {
-    let cluster = Cluster::new(1);
-    let (a, b) = (cluster.start_with(1, quick()), cluster.start(2));
+async fn failed_dial_starts_backoff() {
+    let cluster = TestCluster::new(1);
+    let (a, b) = (cluster.start_with(1, short_timeouts()), cluster.start(2));
     b.net.close().await;
-    let error = a.ask(&b, Class::Control, b"x").await.unwrap_err();
+    let error = a.request(&b, TrafficClass::Control, b"x").await.unwrap_err();
     assert!(matches!(error, TransportError::Connect { .. }), "{error}");
     assert!(error.to_string().contains("no response"), "{error}");
-    let began = Instant::now();
-    let error = a.ask(&b, Class::Control, b"x").await.unwrap_err();
+    let started = Instant::now();
+    let error = a.request(&b, TrafficClass::Control, b"x").await.unwrap_err();
     assert!(matches!(error, TransportError::BackingOff { .. }), "{error}");
-    assert!(began.elapsed() < Duration::from_millis(400));
+    assert!(started.elapsed() < Duration::from_millis(400));
     assert_eq!(error.delivery(), Delivery::NotSent);
 }
 
 #[tokio::test]
-async fn a_cut_cable_is_noticed_by_silence_and_healing_brings_the_peer_back() {
-    let cluster = Cluster::new(1);
-    let (a, b, c) = (cluster.start_with(1, quick()), cluster.start_with(2, quick()), cluster.start(3));
-    a.ask(&b, Class::Control, b"x").await.unwrap();
-    a.net.cut(b.address());
-    let error = a.ask(&b, Class::Control, b"x").await.unwrap_err();
+async fn partition_times_out_then_heals() {
+    let cluster = TestCluster::new(1);
+    let (a, b, c) =
+        (cluster.start_with(1, short_timeouts()), cluster.start_with(2, short_timeouts()), cluster.start(3));
+    a.request(&b, TrafficClass::Control, b"x").await.unwrap();
+    a.net.partition(b.address());
+    let error = a.request(&b, TrafficClass::Control, b"x").await.unwrap_err();
     assert!(matches!(error, TransportError::Lost { delivery: Delivery::Unknown, .. }), "{error}");
-    // The cut holds both ways, and for one peer only.
-    let error =
-        b.ask_until(&a, Class::Control, b"x", Instant::now() + Duration::from_secs(1)).await.unwrap_err();
+    // The partition applies in both directions, and to one peer only.
+    let error = b
+        .request_until(&a, TrafficClass::Control, b"x", Instant::now() + Duration::from_secs(1))
+        .await
+        .unwrap_err();
     assert_eq!(error.delivery(), Delivery::NotSent, "{error}");
-    assert_eq!(a.ask(&c, Class::Control, b"x").await.unwrap(), "x");
+    assert_eq!(a.request(&c, TrafficClass::Control, b"x").await.unwrap(), "x");
     a.net.heal(b.address());
-    assert_eq!(a.ask_patiently(&b, Class::Control, b"healed").await, "healed");
-    assert_eq!(b.ask_patiently(&a, Class::Control, b"healed").await, "healed");
+    assert_eq!(a.request_with_retry(&b, TrafficClass::Control, b"healed").await, "healed");
+    assert_eq!(b.request_with_retry(&a, TrafficClass::Control, b"healed").await, "healed");
 }
 
 #[tokio::test]
-async fn callers_that_give_up_do_not_stop_the_dial_for_others() {
-    let cluster = Cluster::new(1);
+async fn cancelled_callers_do_not_abort_dial() {
+    let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
     for _ in 0..20 {
         let soonest = Instant::now() + Duration::from_micros(10);
-        // Whether it is in time or not does not matter here.
-        let _ = a.ask_until(&b, Class::Control, b"x", soonest).await;
+        // It does not matter whether the request meets its deadline.
+        let _ = a.request_until(&b, TrafficClass::Control, b"x", soonest).await;
     }
-    assert_eq!(a.ask_patiently(&b, Class::Control, b"x").await, "x");
+    assert_eq!(a.request_with_retry(&b, TrafficClass::Control, b"x").await, "x");
 }
 
 #[tokio::test]
-async fn a_closed_net_frees_its_port_and_refuses() {
-    let cluster = Cluster::new(1);
+async fn close_frees_port_and_rejects_requests() {
+    let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
-    a.ask(&b, Class::Control, b"x").await.unwrap();
+    a.request(&b, TrafficClass::Control, b"x").await.unwrap();
     let address = a.address();
     a.net.close().await;
-    let error = a.net.request(b.id, b.address(), Class::Control, "x".into(), soon()).await.unwrap_err();
+    let error = a
+        .net
+        .request(b.id, b.address(), TrafficClass::Control, "x".into(), test_deadline())
+        .await
+        .unwrap_err();
     assert!(matches!(error, TransportError::Closed), "{error}");
     std::net::UdpSocket::bind(address).expect("the port is free");
 }
 
 #[tokio::test]
-async fn a_forgotten_peer_is_dialled_anew_when_needed() {
-    let cluster = Cluster::new(1);
+async fn forgotten_peer_is_redialled() {
+    let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
-    a.ask(&b, Class::Control, b"x").await.unwrap();
+    a.request(&b, TrafficClass::Control, b"x").await.unwrap();
     a.net.forget(b.id);
-    assert_eq!(a.ask(&b, Class::Control, b"y").await.unwrap(), "y");
+    assert_eq!(a.request(&b, TrafficClass::Control, b"y").await.unwrap(), "y");
 }
 
 #[tokio::test]
-async fn a_peer_that_moved_to_another_address_is_followed() {
-    let cluster = Cluster::new(1);
+async fn follows_peer_to_new_address() {
+    let cluster = TestCluster::new(1);
     let a = cluster.start(1);
     let old = cluster.start(2);
-    a.ask(&old, Class::Control, b"x").await.unwrap();
+    a.request(&old, TrafficClass::Control, b"x").await.unwrap();
     let new = cluster.start(2);
-    assert_eq!(a.ask(&new, Class::Control, b"moved").await.unwrap(), "moved");
+    assert_eq!(a.request(&new, TrafficClass::Control, b"moved").await.unwrap(), "moved");
 }
 
 #[tokio::test]
-async fn fifty_nodes_in_one_process_all_reach_each_other() {
-    let cluster = Cluster::new(1);
-    let nodes: Vec<Node> = (1..=50).map(|node| cluster.start(node)).collect();
+async fn fifty_nodes_connect_fully() {
+    let cluster = TestCluster::new(1);
+    let nodes: Vec<TestNode> = (1..=50).map(|node| cluster.start(node)).collect();
     let nodes = &nodes;
-    let asked = nodes.iter().map(|from| async move {
+    let requests = nodes.iter().map(|from| async move {
         for to in nodes.iter().filter(|to| to.id != from.id) {
-            assert_eq!(from.ask_patiently(to, Class::Control, b"x").await, "x");
+            assert_eq!(from.request_with_retry(to, TrafficClass::Control, b"x").await, "x");
         }
     });
-    futures::future::join_all(asked).await;
+    futures::future::join_all(requests).await;
 }

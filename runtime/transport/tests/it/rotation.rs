@@ -1,114 +1,114 @@
-//! The authority of a cluster is replaced, while its nodes talk.
+//! Tests of rotating a cluster's CA while its nodes communicate.
 
 use bytes::Bytes;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::{
-    Class, Credentials, Delivery, JoinToken, NodeIdentity, NodeKey, PeerNet, PeerOptions, TransportError,
-    fingerprint_of_pem,
+    Credentials, Delivery, JoinToken, NodeIdentity, NodeKey, PeerNet, PeerOptions, TrafficClass,
+    TransportError, pem_fingerprint,
 };
 
-use crate::peers::{Cluster, Node, anywhere, reaches, soon};
+use crate::fixtures::{TestCluster, TestNode, loopback_address, test_deadline, wait_for_count};
 
-/// One-way messages that are sent while connections are replaced.
+/// The number of one-way messages sent while connections are replaced.
 const MESSAGES: usize = 3_000;
 
-/// What a node has by either authority.
-struct Two {
+/// A node's identities under the old and the new CA.
+struct IdentityPair {
     old: NodeIdentity,
     new: NodeIdentity,
 }
 
-impl Two {
-    fn of(node: &Node, old: &Cluster, new: &Cluster) -> Two {
+impl IdentityPair {
+    fn new(node: &TestNode, old: &TestCluster, new: &TestCluster) -> IdentityPair {
         let key = NodeKey::create().unwrap();
-        Two { old: old.identity(node.id.0, &node.key), new: new.identity(node.id.0, &key) }
+        IdentityPair { old: old.identity(node.id.0, &node.key), new: new.identity(node.id.0, &key) }
     }
 
-    /// Shows the old certificate, trusts both authorities.
+    /// Presents the old certificate and trusts both CAs.
     fn introduced(&self) -> Credentials {
-        Credentials::of(self.old.clone()).and_trusting(&self.new.signed().ca_pem).unwrap()
+        Credentials::new(self.old.clone()).with_trusted_ca(&self.new.certificates().ca_pem).unwrap()
     }
 
-    /// Shows the new one, trusts both.
+    /// Presents the new certificate and trusts both CAs.
     fn switched(&self) -> Credentials {
-        Credentials::of(self.new.clone()).and_trusting(&self.old.signed().ca_pem).unwrap()
+        Credentials::new(self.new.clone()).with_trusted_ca(&self.old.certificates().ca_pem).unwrap()
     }
 
-    /// Shows the new one, trusts the new authority.
+    /// Presents the new certificate and trusts only the new CA.
     fn retired(&self) -> Credentials {
-        Credentials::of(self.new.clone())
+        Credentials::new(self.new.clone())
     }
 }
 
-fn two_authorities() -> (Cluster, Cluster) {
-    (Cluster::new(1), Cluster::new(1))
+fn two_authorities() -> (TestCluster, TestCluster) {
+    (TestCluster::new(1), TestCluster::new(1))
 }
 
 #[tokio::test]
-async fn live_nodes_change_their_certificates_and_nothing_between_them_is_lost() {
+async fn live_rotation_loses_no_messages() {
     let (old, new) = two_authorities();
     let (a, b) = (old.start(1), old.start(2));
-    let (of_a, of_b) = (Two::of(&a, &old, &new), Two::of(&b, &old, &new));
+    let (ids_a, ids_b) = (IdentityPair::new(&a, &old, &new), IdentityPair::new(&b, &old, &new));
     for (from, to) in [(&a, &b), (&b, &a)] {
-        from.ask(to, Class::Requests, b"x").await.unwrap();
+        from.request(to, TrafficClass::Requests, b"x").await.unwrap();
     }
-    // Signing a certificate again gives another certificate.
-    assert_eq!(a.net.shown_by(b.id), b.net.shown_by(b.id));
+    // Signing the same key again produces a different certificate.
+    assert_eq!(a.net.certificate_fingerprint(b.id), b.net.certificate_fingerprint(b.id));
 
     let sending = async {
         for n in 0..MESSAGES {
             let body = Bytes::from(n.to_le_bytes().to_vec());
-            a.net.send(b.id, b.address(), Class::Appends, body, soon()).await.unwrap();
+            a.net.send(b.id, b.address(), TrafficClass::Appends, body, test_deadline()).await.unwrap();
             tokio::task::yield_now().await;
         }
     };
-    let held = a.ask(&b, Class::Requests, b"hold");
+    let held = a.request(&b, TrafficClass::Requests, b"hold");
     let rotating = async {
-        reaches(&b.echo.holding, 1).await;
-        a.net.set_credentials(&of_a.introduced()).unwrap();
-        b.net.set_credentials(&of_b.introduced()).unwrap();
-        b.net.set_credentials(&of_b.switched()).unwrap();
-        a.net.set_credentials(&of_a.switched()).unwrap();
-        // The held request keeps its connection; later ones take the new one.
+        wait_for_count(&b.echo.holding, 1).await;
+        a.net.set_credentials(&ids_a.introduced()).unwrap();
+        b.net.set_credentials(&ids_b.introduced()).unwrap();
+        b.net.set_credentials(&ids_b.switched()).unwrap();
+        a.net.set_credentials(&ids_a.switched()).unwrap();
+        // The held request keeps its connection, and later requests use the new one.
         let renewed = async { tokio::try_join!(a.net.renew_links(), b.net.renew_links()).unwrap() };
         let later = async {
-            while a.net.shown_by(b.id) != Some(of_b.new.fingerprint()) {
-                a.ask(&b, Class::Requests, b"y").await.unwrap();
+            while a.net.certificate_fingerprint(b.id) != Some(ids_b.new.fingerprint()) {
+                a.request(&b, TrafficClass::Requests, b"y").await.unwrap();
             }
             b.echo.released.send_replace(true);
         };
         tokio::join!(renewed, later);
-        a.net.set_credentials(&of_a.retired()).unwrap();
-        b.net.set_credentials(&of_b.retired()).unwrap();
+        a.net.set_credentials(&ids_a.retired()).unwrap();
+        b.net.set_credentials(&ids_b.retired()).unwrap();
         tokio::try_join!(a.net.renew_links(), b.net.renew_links()).unwrap();
     };
     let (held, (), ()) = tokio::join!(held, sending, rotating);
     assert_eq!(held.unwrap(), "released");
-    reaches(&b.echo.delivered, MESSAGES).await;
+    wait_for_count(&b.echo.delivered, MESSAGES).await;
     for (from, to) in [(&a, &b), (&b, &a)] {
         let name = format!("Some({})", from.id);
-        assert_eq!(from.ask(to, Class::Requests, b"who am I").await.unwrap(), name);
+        assert_eq!(from.request(to, TrafficClass::Requests, b"who am I").await.unwrap(), name);
     }
-    assert_eq!(a.net.shown_by(b.id), Some(of_b.new.fingerprint()));
-    assert_eq!(a.net.shown_by(a.id), Some(of_a.new.fingerprint()));
+    assert_eq!(a.net.certificate_fingerprint(b.id), Some(ids_b.new.fingerprint()));
+    assert_eq!(a.net.certificate_fingerprint(a.id), Some(ids_a.new.fingerprint()));
 }
 
 #[tokio::test]
-async fn an_old_certificate_is_good_while_both_are_trusted_and_for_nothing_after_that() {
+async fn old_certificate_works_until_ca_retired() {
     let (old, new) = two_authorities();
     let (a, c) = (old.start(1), old.start(3));
-    let (of_a, of_c) = (Two::of(&a, &old, &new), Two::of(&c, &old, &new));
-    c.net.set_credentials(&of_c.introduced()).unwrap();
-    a.net.set_credentials(&of_a.switched()).unwrap();
+    let (ids_a, ids_c) = (IdentityPair::new(&a, &old, &new), IdentityPair::new(&c, &old, &new));
+    c.net.set_credentials(&ids_c.introduced()).unwrap();
+    a.net.set_credentials(&ids_a.switched()).unwrap();
     a.net.renew_links().await.unwrap();
-    // In both directions: dialling and being dialled, with the old certificate and with the new one.
-    c.ask(&a, Class::Control, b"x").await.unwrap();
-    a.ask(&c, Class::Control, b"x").await.unwrap();
+    // Check both directions, so that each certificate is used by a client and by a server.
+    c.request(&a, TrafficClass::Control, b"x").await.unwrap();
+    a.request(&c, TrafficClass::Control, b"x").await.unwrap();
 
-    a.net.set_credentials(&of_a.retired()).unwrap();
-    // The connection that c had is closed, and it gets no other.
+    a.net.set_credentials(&ids_a.retired()).unwrap();
+    // c's existing connection is closed, and it cannot open another.
     let error = loop {
-        if let Err(error) = c.ask(&a, Class::Control, b"x").await
+        if let Err(error) = c.request(&a, TrafficClass::Control, b"x").await
             && matches!(error, TransportError::Connect { .. })
         {
             break error;
@@ -117,38 +117,38 @@ async fn an_old_certificate_is_good_while_both_are_trusted_and_for_nothing_after
     };
     assert!(error.to_string().contains("signed by another cluster's CA"), "{error}");
     assert_eq!(error.delivery(), Delivery::NotSent);
-    // Nor does a keep the one on which the old certificate was presented to it.
+    // a also closes its own connection, on which c presented the old certificate.
     a.net.renew_links().await.unwrap();
-    let error = a.ask(&c, Class::Control, b"x").await.unwrap_err();
+    let error = a.request(&c, TrafficClass::Control, b"x").await.unwrap_err();
     assert_eq!(error.delivery(), Delivery::NotSent);
 
-    c.net.set_credentials(&of_c.retired()).unwrap();
-    assert_eq!(c.ask_patiently(&a, Class::Control, b"x").await, "x");
-    assert_eq!(a.ask_patiently(&c, Class::Control, b"x").await, "x");
+    c.net.set_credentials(&ids_c.retired()).unwrap();
+    assert_eq!(c.request_with_retry(&a, TrafficClass::Control, b"x").await, "x");
+    assert_eq!(a.request_with_retry(&c, TrafficClass::Control, b"x").await, "x");
 }
 
 #[tokio::test]
-async fn a_certificate_may_change_and_the_node_may_not() {
+async fn rotation_cannot_change_node_id() {
     let (old, new) = two_authorities();
-    let (a, other) = (old.start(1), Cluster::new(9));
+    let (a, other) = (old.start(1), TestCluster::new(9));
     let key = NodeKey::create().unwrap();
     let error = a.net.set_identity(&new.identity(2, &key)).unwrap_err();
     assert!(error.to_string().contains("another identity"), "{error}");
-    let credentials = Credentials::of(old.identity(1, &a.key));
-    assert!(credentials.and_trusting(other.ca.certificate_pem()).is_err(), "another cluster's CA");
+    let credentials = Credentials::new(old.identity(1, &a.key));
+    assert!(credentials.with_trusted_ca(other.ca.certificate_pem()).is_err(), "another cluster's CA");
     a.net.set_identity(&new.identity(1, &key)).unwrap();
 }
 
 #[tokio::test]
-async fn a_token_of_before_says_that_a_new_one_is_needed() {
+async fn stale_token_error_suggests_new_token() {
     let (old, new) = two_authorities();
     let a = new.start(1);
-    let net = PeerNet::bind(anywhere(), &NodeKey::create().unwrap(), PeerOptions::default()).unwrap();
+    let net = PeerNet::bind(loopback_address(), &NodeKey::create().unwrap(), PeerOptions::default()).unwrap();
     let token = JoinToken::create(&old.ca).unwrap();
-    let error = net.join(a.address(), &token, "secret".into(), soon()).await.unwrap_err();
+    let error = net.join(a.address(), &token, "secret".into(), test_deadline()).await.unwrap_err();
     assert!(error.to_string().contains("create a new token"), "{error}");
-    let pin = fingerprint_of_pem(new.ca.certificate_pem()).unwrap();
+    let pin = pem_fingerprint(new.ca.certificate_pem()).unwrap();
     let token = JoinToken::for_authority(new.ca.cluster(), pin).unwrap();
-    let (node, _) = net.join(a.address(), &token, "secret".into(), soon()).await.unwrap();
+    let (node, _) = net.join(a.address(), &token, "secret".into(), test_deadline()).await.unwrap();
     assert_eq!(node, NodeId(1));
 }

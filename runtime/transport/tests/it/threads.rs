@@ -1,32 +1,33 @@
-//! The threads of calls do the work between nodes, and a node is heard when they do not.
+//! Tests that the call threads run the transport's tasks, and that a node stays responsive when they do not.
 
 use std::future::pending;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
 use bytes::Bytes;
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 
-use crate::peers::{Cluster, Node, PATIENCE, reaches, soon};
+use crate::fixtures::{TEST_TIMEOUT, TestCluster, TestNode, test_deadline, wait_for_count};
 
-const CALLS: &str = "calls";
+const CALL_THREAD_NAME: &str = "calls";
 
-/// One thread of calls; the test's own is that of the cluster.
-struct Calls(Option<Runtime>);
+/// A single call thread. The test's own thread acts as the cluster thread.
+struct TestCallThread(Option<Runtime>);
 
-impl Calls {
-    fn of(node: &Node) -> Calls {
-        let runtime = Builder::new_multi_thread().worker_threads(1).thread_name(CALLS).enable_all().build();
+impl TestCallThread {
+    fn attach(node: &TestNode) -> TestCallThread {
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).thread_name(CALL_THREAD_NAME).enable_all().build();
         let runtime = runtime.unwrap();
         node.net.share_threads(runtime.handle().clone().into()).unwrap();
-        Calls(Some(runtime))
+        TestCallThread(Some(runtime))
     }
 
-    /// Blocks the thread, as a slow disk would, until the value is dropped.
+    /// Blocks the thread, as a slow disk would, until the returned sender is dropped.
     async fn block(&self) -> mpsc::SyncSender<()> {
         let ((blocked, is_blocked), (release, released)) = (oneshot::channel(), mpsc::sync_channel(0));
         self.0.as_ref().unwrap().spawn(async move {
@@ -38,37 +39,40 @@ impl Calls {
     }
 }
 
-impl Drop for Calls {
+impl Drop for TestCallThread {
     fn drop(&mut self) {
         self.0.take().unwrap().shutdown_background();
     }
 }
 
-fn is_on_calls() -> bool {
-    thread::current().name() == Some(CALLS)
+fn is_call_thread() -> bool {
+    thread::current().name() == Some(CALL_THREAD_NAME)
 }
 
-/// Sends appends both ways, and asks both ways as heartbeats do.
-async fn exchange(a: &Node, b: &Node) {
+/// Sends appends and heartbeat-like requests in both directions.
+async fn exchange(a: &TestNode, b: &TestNode) {
     for (from, to) in [(a, b), (b, a)] {
         let before = *to.echo.delivered.borrow();
         for sent in 1..=10 {
-            from.net.send(to.id, to.address(), Class::Appends, Bytes::from("x"), soon()).await.unwrap();
-            reaches(&to.echo.delivered, before + sent).await;
-            assert_eq!(from.ask(to, Class::Control, b"later").await.unwrap(), "later");
+            from.net
+                .send(to.id, to.address(), TrafficClass::Appends, Bytes::from("x"), test_deadline())
+                .await
+                .unwrap();
+            wait_for_count(&to.echo.delivered, before + sent).await;
+            assert_eq!(from.request(to, TrafficClass::Control, b"later").await.unwrap(), "later");
         }
     }
 }
 
 #[tokio::test]
-async fn a_node_is_heard_while_its_threads_of_calls_are_blocked_and_after_they_have_ended() {
-    let cluster = Cluster::new(1);
+async fn responsive_without_call_threads() {
+    let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
-    let calls = [Calls::of(&a), Calls::of(&b)];
+    let calls = [TestCallThread::attach(&a), TestCallThread::attach(&b)];
     exchange(&a, &b).await;
     let blocked = [calls[0].block().await, calls[1].block().await];
     exchange(&a, &b).await;
-    // One that dials only now.
+    // A node that connects only now.
     exchange(&cluster.start(3), &b).await;
     drop(blocked);
     exchange(&a, &b).await;
@@ -77,57 +81,59 @@ async fn a_node_is_heard_while_its_threads_of_calls_are_blocked_and_after_they_h
 }
 
 #[tokio::test]
-async fn calls_of_peers_wait_for_the_threads_of_calls() {
-    let cluster = Cluster::new(1);
+async fn forwarded_calls_wait_for_call_threads() {
+    let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
-    let calls = Calls::of(&b);
+    let calls = TestCallThread::attach(&b);
     let blocked = calls.block().await;
     b.echo.released.send_replace(true);
     let released = async {
-        reaches(&b.echo.holding, 1).await;
+        wait_for_count(&b.echo.holding, 1).await;
         exchange(&a, &b).await;
         assert_eq!(*b.echo.holding.borrow(), 1, "the cluster's thread has run it");
         drop(blocked);
     };
-    let (reply, ()) = tokio::join!(a.ask(&b, Class::Requests, b"hold"), released);
+    let (reply, ()) = tokio::join!(a.request(&b, TrafficClass::Requests, b"hold"), released);
     assert_eq!(reply.unwrap(), "released");
-    assert!(a.ask(&b, Class::Requests, b"panic later").await.is_err());
+    assert!(a.request(&b, TrafficClass::Requests, b"panic later").await.is_err());
 }
 
 #[tokio::test]
-async fn a_shared_task_runs_where_calls_wake_it_and_misses_no_wake() {
+async fn shared_task_follows_every_wake() {
     const WAKES: usize = 20_000;
-    let node = Cluster::new(1).start(1);
-    let calls = Calls::of(&node);
-    let (asks, mut asked) = tokio::sync::mpsc::channel::<oneshot::Sender<bool>>(2);
+    let node = TestCluster::new(1).start(1);
+    let calls = TestCallThread::attach(&node);
+    let (requests, mut request_rx) = tokio::sync::mpsc::channel::<oneshot::Sender<bool>>(2);
     let mut tasks = JoinSet::new();
     node.net.threads().spawn_shared(&mut tasks, async move {
-        while let Some(answer) = asked.recv().await {
-            answer.send(is_on_calls()).unwrap();
+        while let Some(reply) = request_rx.recv().await {
+            reply.send(is_call_thread()).unwrap();
         }
     });
-    let ask_often = |asks: tokio::sync::mpsc::Sender<_>| async move {
+    let send_requests = |requests: tokio::sync::mpsc::Sender<_>| async move {
         let mut on_calls = 0;
         for _ in 0..WAKES {
-            let (answer, answered) = oneshot::channel();
-            asks.send(answer).await.unwrap();
-            on_calls += usize::from(answered.await.unwrap());
+            let (reply, reply_rx) = oneshot::channel();
+            requests.send(reply).await.unwrap();
+            on_calls += usize::from(reply_rx.await.unwrap());
         }
         on_calls
     };
     let handle = calls.0.as_ref().unwrap().handle();
-    let alone = timeout(PATIENCE, handle.spawn(ask_often(asks.clone()))).await.unwrap().unwrap();
+    let alone = timeout(TEST_TIMEOUT, handle.spawn(send_requests(requests.clone()))).await.unwrap().unwrap();
     assert!(alone > WAKES / 2, "{alone} of {WAKES} ran on the thread that asked");
-    let both = async { tokio::join!(handle.spawn(ask_often(asks.clone())), ask_often(asks)).0.unwrap() };
-    timeout(PATIENCE, both).await.unwrap();
-    timeout(PATIENCE, tasks.join_next()).await.unwrap().unwrap().unwrap();
+    let both = async {
+        tokio::join!(handle.spawn(send_requests(requests.clone())), send_requests(requests)).0.unwrap()
+    };
+    timeout(TEST_TIMEOUT, both).await.unwrap();
+    timeout(TEST_TIMEOUT, tasks.join_next()).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn the_owner_of_a_shared_task_gets_its_result_or_its_panic_and_ends_it() {
-    let node = Cluster::new(1).start(1);
-    let calls = Calls::of(&node);
-    // Wakes every task from a thread of calls, again and again.
+async fn shared_task_propagates_outcome_and_cancellation() {
+    let node = TestCluster::new(1).start(1);
+    let calls = TestCallThread::attach(&node);
+    // Repeatedly wakes every task from the call thread.
     let (wakes, woken) = watch::channel(());
     calls.0.as_ref().unwrap().spawn(async move {
         while wakes.send(()).is_ok() {
@@ -137,7 +143,7 @@ async fn the_owner_of_a_shared_task_gets_its_result_or_its_panic_and_ends_it() {
     let on_calls = || {
         let mut woken = woken.clone();
         async move {
-            while !is_on_calls() {
+            while !is_call_thread() {
                 woken.changed().await.unwrap();
             }
         }
@@ -148,24 +154,24 @@ async fn the_owner_of_a_shared_task_gets_its_result_or_its_panic_and_ends_it() {
         moved.await;
         7
     });
-    assert_eq!(timeout(PATIENCE, tasks.join_next()).await.unwrap().unwrap().unwrap(), 7);
+    assert_eq!(timeout(TEST_TIMEOUT, tasks.join_next()).await.unwrap().unwrap().unwrap(), 7);
 
     let moved = on_calls();
     threads.spawn_shared(&mut tasks, async move {
         moved.await;
         panic!("asked to")
     });
-    assert!(timeout(PATIENCE, tasks.join_next()).await.unwrap().unwrap().unwrap_err().is_panic());
+    assert!(timeout(TEST_TIMEOUT, tasks.join_next()).await.unwrap().unwrap().unwrap_err().is_panic());
 
-    let (moved, held, (begun, has_begun)) = (on_calls(), Arc::new(()), oneshot::channel());
+    let (moved, held, (started, has_started)) = (on_calls(), Arc::new(()), oneshot::channel());
     let holds = Arc::clone(&held);
     threads.spawn_shared(&mut tasks, async move {
         moved.await;
-        begun.send(()).unwrap();
+        started.send(()).unwrap();
         let _holds = holds;
         pending().await
     });
-    timeout(PATIENCE, has_begun).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, has_started).await.unwrap().unwrap();
     let _blocked = calls.block().await;
     tasks.shutdown().await;
     assert_eq!(Arc::strong_count(&held), 1, "it waits for the thread of calls");

@@ -1,9 +1,9 @@
-//! The client against nodes of the test's own, over real sockets.
+//! Tests of the client against mock nodes, over real sockets.
 //!
-//! In reading order: [`node`] is such a node; [`routing`] is about whom the client asks, [`repeats`] about what it sends again,
-//! [`following`] about questions and feeds.
+//! [`node`] is the mock node. [`routing`] tests node selection, [`retries`] tests the retry policy, and
+//! [`feeds`] tests queries and feeds.
 
-mod following;
+mod feeds;
 mod node;
-mod repeats;
+mod retries;
 mod routing;

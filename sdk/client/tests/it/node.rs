@@ -1,4 +1,4 @@
-//! A node of the test's own: it listens, counts what it gets, and answers what it was told to.
+//! A mock node that records requests and sends scripted responses.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -16,141 +16,142 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-/// What a node does with a call.
+/// A mock node's response to a call.
 #[derive(Debug, Clone)]
-pub(crate) enum Answer {
-    /// Answers that this node has run it, on the shard and under the epoch.
+pub(crate) enum MockResponse {
+    /// Reports that `node` ran the call on `shard` in `epoch`.
     Ran { node: u64, shard: u32, epoch: u64, http: Option<SocketAddr> },
-    /// Answers with a problem.
+    /// Responds with a problem document.
     Problem { status: u16, code: &'static str, executed: &'static str, retryable: bool },
-    /// Answers as no node does.
-    Words(u16, String),
-    /// Takes it, and closes the connection.
+    /// Responds with this status and body, without any Shardloom headers.
+    Raw(u16, String),
+    /// Reads the request and closes the connection.
     HangUp,
-    /// Takes it, and says nothing as long as the test lasts.
-    Silence,
+    /// Reads the request and never responds.
+    Hang,
     /// Opens a feed with these lines.
-    Events(String, Then),
+    Events(String, FeedEnding),
 }
 
-/// What a feed does after its lines.
+/// The behavior of a feed after it has sent its lines.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Then {
+pub(crate) enum FeedEnding {
     End,
     Break,
-    Stay,
+    StayOpen,
 }
 
-/// A node; it ends with the test.
+/// A mock node. It stops when dropped.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct MockNode {
     pub(crate) address: SocketAddr,
-    seen: Arc<Mutex<Seen>>,
+    log: Arc<Mutex<RequestLog>>,
     _tasks: JoinSet<()>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
-    calls: Vec<Call>,
+struct RequestLog {
+    calls: Vec<ReceivedCall>,
     connections: usize,
     closed: usize,
 }
 
-/// A call that came to a node.
+/// A call that a mock node received.
 #[derive(Debug, Clone)]
-pub(crate) struct Call {
+pub(crate) struct ReceivedCall {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-/// What a node answers, by the path and by how many calls came before.
-pub(crate) type Script = Arc<dyn Fn(&str, usize) -> Answer + Send + Sync>;
+/// Chooses a response from the path and the number of earlier calls.
+pub(crate) type Script = Arc<dyn Fn(&str, usize) -> MockResponse + Send + Sync>;
 
-impl Node {
-    /// A node that answers each call alike.
-    pub(crate) async fn that(answer: Answer) -> Node {
-        Node::by(move |_, _| answer.clone()).await
+impl MockNode {
+    /// Starts a node that gives the same response to every call.
+    pub(crate) async fn always(answer: MockResponse) -> MockNode {
+        MockNode::scripted(move |_, _| answer.clone()).await
     }
 
-    /// A node that answers by a script.
-    pub(crate) async fn by(script: impl Fn(&str, usize) -> Answer + Send + Sync + 'static) -> Node {
-        Node::on(TcpListener::bind("127.0.0.1:0").await.expect("loopback has a port"), script)
+    /// Starts a node that responds according to `script`.
+    pub(crate) async fn scripted(
+        script: impl Fn(&str, usize) -> MockResponse + Send + Sync + 'static,
+    ) -> MockNode {
+        MockNode::with_listener(TcpListener::bind("127.0.0.1:0").await.expect("loopback has a port"), script)
     }
 
-    /// A node at a place that was taken before.
-    pub(crate) fn on(
+    /// Starts a node on an existing listener.
+    pub(crate) fn with_listener(
         listener: TcpListener,
-        script: impl Fn(&str, usize) -> Answer + Send + Sync + 'static,
-    ) -> Node {
+        script: impl Fn(&str, usize) -> MockResponse + Send + Sync + 'static,
+    ) -> MockNode {
         let address = listener.local_addr().expect("a listener has an address");
-        let (seen, script): (_, Script) = (Arc::<Mutex<Seen>>::default(), Arc::new(script));
+        let (log, script): (_, Script) = (Arc::<Mutex<RequestLog>>::default(), Arc::new(script));
         let mut tasks = JoinSet::new();
-        let shared = Arc::clone(&seen);
+        let shared = Arc::clone(&log);
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((io, _)) = listener.accept().await {
                 shared.lock().expect("no script panics").connections += 1;
-                let (seen, script) = (Arc::clone(&shared), Arc::clone(&script));
+                let (log, script) = (Arc::clone(&shared), Arc::clone(&script));
                 let service =
-                    service_fn(move |request| answer(request, Arc::clone(&seen), Arc::clone(&script)));
-                let seen = Arc::clone(&shared);
+                    service_fn(move |request| respond(request, Arc::clone(&log), Arc::clone(&script)));
+                let log = Arc::clone(&shared);
                 connections.spawn(async move {
-                    // It ends with an error where the script hangs up.
+                    // Fails if the script hangs up.
                     let _ = http1::Builder::new().serve_connection(TokioIo::new(io), service).await;
-                    seen.lock().expect("no script panics").closed += 1;
+                    log.lock().expect("no script panics").closed += 1;
                 });
             }
         });
-        Node { address, seen, _tasks: tasks }
+        MockNode { address, log, _tasks: tasks }
     }
 
-    /// What came so far.
-    pub(crate) fn calls(&self) -> Vec<Call> {
-        self.seen.lock().expect("no script panics").calls.clone()
+    /// Returns the calls received so far.
+    pub(crate) fn calls(&self) -> Vec<ReceivedCall> {
+        self.log.lock().expect("no script panics").calls.clone()
     }
 
-    /// How many connections were made so far.
+    /// Returns the number of connections accepted so far.
     pub(crate) fn connections(&self) -> usize {
-        self.seen.lock().expect("no script panics").connections
+        self.log.lock().expect("no script panics").connections
     }
 
-    /// How many of them have ended.
+    /// Returns the number of connections closed so far.
     pub(crate) fn closed(&self) -> usize {
-        self.seen.lock().expect("no script panics").closed
+        self.log.lock().expect("no script panics").closed
     }
 
-    /// The base URL.
     pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 }
 
-/// An address at which nobody listens: no kernel gives such a port to whoever asks for none.
-pub(crate) const NOBODY: &str = "http://127.0.0.1:1";
+/// An address with no listener. The kernel never assigns port 1 as an ephemeral port.
+pub(crate) const UNREACHABLE_URL: &str = "http://127.0.0.1:1";
 
-async fn answer(
+async fn respond(
     request: Request<Incoming>,
-    seen: Arc<Mutex<Seen>>,
+    log: Arc<Mutex<RequestLog>>,
     script: Script,
-) -> Result<Response<Either<Full<Bytes>, Lines>>, HangUp> {
+) -> Result<Response<Either<Full<Bytes>, FeedBody>>, HangUp> {
     let (head, body) = request.into_parts();
     let path = head.uri.path_and_query().map_or_else(String::new, ToString::to_string);
     let body = body.collect().await.map_err(|_| HangUp)?.to_bytes();
-    let before = {
-        let mut seen = seen.lock().expect("no script panics");
-        seen.calls.push(Call {
+    let earlier_calls = {
+        let mut log = log.lock().expect("no script panics");
+        log.calls.push(ReceivedCall {
             method: head.method,
             path: path.clone(),
             headers: head.headers,
             body: body.clone(),
         });
-        seen.calls.len() - 1
+        log.calls.len() - 1
     };
     let response = Response::builder();
-    let response = match script(&path, before) {
-        Answer::Ran { node, shard, epoch, http } => {
+    let response = match script(&path, earlier_calls) {
+        MockResponse::Ran { node, shard, epoch, http } => {
             let mut response = response
                 .header("shardloom-node", format!("{node:016x}"))
                 .header("shardloom-shard", shard)
@@ -161,7 +162,7 @@ async fn answer(
             }
             response.body(Full::new(body))
         }
-        Answer::Problem { status, code, executed, retryable } => {
+        MockResponse::Problem { status, code, executed, retryable } => {
             let body = json!({
                 "status": status, "code": code, "title": "A problem", "detail": "in a test",
                 "executed": executed, "retryable": retryable, "epoch": 1,
@@ -169,11 +170,11 @@ async fn answer(
             let kind = "application/problem+json";
             response.status(status).header("content-type", kind).body(Full::new(body.to_string().into()))
         }
-        Answer::Words(status, words) => response.status(status).body(Full::new(words.into())),
-        Answer::HangUp => return Err(HangUp),
-        Answer::Silence => std::future::pending().await,
-        Answer::Events(lines, then) => {
-            let body = Either::Right(Lines { lines: Some(lines.into()), is_flushed: false, then });
+        MockResponse::Raw(status, text) => response.status(status).body(Full::new(text.into())),
+        MockResponse::HangUp => return Err(HangUp),
+        MockResponse::Hang => std::future::pending().await,
+        MockResponse::Events(lines, then) => {
+            let body = Either::Right(FeedBody { lines: Some(lines.into()), is_flushed: false, then });
             return Ok(response
                 .header("content-type", "text/event-stream")
                 .body(body)
@@ -183,14 +184,13 @@ async fn answer(
     Ok(response.expect("what scripts say makes a response").map(Either::Left))
 }
 
-/// The body of a feed.
-struct Lines {
+struct FeedBody {
     lines: Option<Bytes>,
     is_flushed: bool,
-    then: Then,
+    then: FeedEnding,
 }
 
-impl Body for Lines {
+impl Body for FeedBody {
     type Data = Bytes;
     type Error = HangUp;
 
@@ -201,20 +201,20 @@ impl Body for Lines {
         if let Some(lines) = self.lines.take() {
             return Poll::Ready(Some(Ok(Frame::data(lines))));
         }
-        // The server writes what it has only when the body waits.
+        // The server flushes only when the body returns `Pending`.
         if !std::mem::replace(&mut self.is_flushed, true) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
         match self.then {
-            Then::End => Poll::Ready(None),
-            Then::Break => Poll::Ready(Some(Err(HangUp))),
-            Then::Stay => Poll::Pending,
+            FeedEnding::End => Poll::Ready(None),
+            FeedEnding::Break => Poll::Ready(Some(Err(HangUp))),
+            FeedEnding::StayOpen => Poll::Pending,
         }
     }
 }
 
-/// The connection closes without an answer.
+/// Closes the connection without a response.
 #[derive(Debug, thiserror::Error)]
 #[error("as the script says")]
 struct HangUp;

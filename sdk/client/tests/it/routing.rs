@@ -1,4 +1,4 @@
-//! Whom the client asks.
+//! Node selection and owner routing.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use shardloom_client::{Call, Client, Executed, MapError, Reason};
 use shardloom_sharding::key::shard_of_str;
 use tokio::net::TcpListener;
 
-use crate::node::{Answer, NOBODY, Node};
+use crate::node::{MockNode, MockResponse, UNREACHABLE_URL};
 
 const SHARD_COUNT: u32 = 1024;
 
-/// A reply as the owner's node or another one gives it, for key `k`.
-fn ran_by(node: u64, epoch: u64, http: Option<SocketAddr>) -> Answer {
-    Answer::Ran { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http }
+/// Returns a reply for key `k`, as sent by the owner or a forwarding node.
+fn ran_by(node: u64, epoch: u64, http: Option<SocketAddr>) -> MockResponse {
+    MockResponse::Ran { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http }
 }
 
 fn call() -> Call {
@@ -23,8 +23,8 @@ fn call() -> Call {
 }
 
 #[tokio::test]
-async fn a_call_reaches_a_node_as_the_api_wants_it() {
-    let node = Node::that(ran_by(1, 7, None)).await;
+async fn request_matches_api_format() {
+    let node = MockNode::always(ran_by(1, 7, None)).await;
     let client = Client::open([node.url()]).unwrap();
     let reply = client.call(&call().header("x-a", "b")).await.unwrap();
     assert_eq!((&reply.body[..], reply.attempts, reply.replayed), (&b"3"[..], 1, false));
@@ -36,8 +36,8 @@ async fn a_call_reaches_a_node_as_the_api_wants_it() {
 }
 
 #[tokio::test]
-async fn connections_are_kept() {
-    let node = Node::that(ran_by(1, 1, None)).await;
+async fn reuses_connections() {
+    let node = MockNode::always(ran_by(1, 1, None)).await;
     let client = Client::open([node.url()]).unwrap();
     for _ in 0..5 {
         client.call(&call()).await.unwrap();
@@ -46,23 +46,23 @@ async fn connections_are_kept() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_be_reached_is_passed_over_and_then_left_alone() {
-    let node = Node::that(ran_by(1, 1, None)).await;
-    let client = Client::open([NOBODY.to_owned(), node.url()]).unwrap();
-    let began = Instant::now();
+async fn unreachable_node_is_skipped_during_cooldown() {
+    let node = MockNode::always(ran_by(1, 1, None)).await;
+    let client = Client::open([UNREACHABLE_URL.to_owned(), node.url()]).unwrap();
+    let started = Instant::now();
     assert_eq!(client.call(&call()).await.unwrap().attempts, 2);
     for _ in 0..4 {
         let attempts = client.call(&call()).await.unwrap().attempts;
-        // For so long it is left alone at least; a machine that is slower than that proves nothing here.
-        assert!(attempts == 1 || began.elapsed() >= Duration::from_millis(500), "{attempts}");
+        // The cooldown lasts at least this long. On a slower machine the check is inconclusive.
+        assert!(attempts == 1 || started.elapsed() >= Duration::from_millis(500), "{attempts}");
     }
 }
 
 #[tokio::test]
-async fn an_owner_that_a_reply_has_named_is_called_directly() {
-    let owner = Node::that(ran_by(2, 5, None)).await;
-    let owner_at = owner.address;
-    let other = Node::by(move |_, _| ran_by(2, 5, Some(owner_at))).await;
+async fn calls_owner_advertised_in_reply() {
+    let owner = MockNode::always(ran_by(2, 5, None)).await;
+    let owner_address = owner.address;
+    let other = MockNode::scripted(move |_, _| ran_by(2, 5, Some(owner_address))).await;
     let client = Client::open([other.url()]).unwrap();
     assert_eq!(client.owner("w", "k"), None);
     let replies = [client.call(&call()).await.unwrap(), client.call(&call()).await.unwrap()];
@@ -72,8 +72,8 @@ async fn an_owner_that_a_reply_has_named_is_called_directly() {
 }
 
 #[tokio::test]
-async fn an_owner_of_a_known_name_is_called_directly() {
-    let nodes = [Node::that(ran_by(2, 5, None)).await, Node::that(ran_by(2, 5, None)).await];
+async fn calls_named_owner_directly() {
+    let nodes = [MockNode::always(ran_by(2, 5, None)).await, MockNode::always(ran_by(2, 5, None)).await];
     let client = Client::builder()
         .named_node("0000000000000001", nodes[0].url())
         .named_node("0000000000000002", nodes[1].url())
@@ -86,56 +86,62 @@ async fn an_owner_of_a_known_name_is_called_directly() {
 }
 
 #[tokio::test]
-async fn the_owner_of_a_newer_epoch_is_asked_and_that_of_an_older_one_never_again() {
-    let names =
-        |node, epoch| Answer::Ran { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http: None };
-    // The first owner has lost the shard and passes the second call on; its third answer is a late one.
-    let first = Node::by(move |_, before| if before == 0 { names(1, 5) } else { names(2, 6) }).await;
-    let second = Node::by(move |_, before| if before == 0 { names(2, 6) } else { names(1, 5) }).await;
+async fn routes_to_owner_with_newest_epoch() {
+    let reply_from =
+        |node, epoch| MockResponse::Ran { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http: None };
+    // The first owner has lost the shard and forwards the second call. The reply to the third call is stale.
+    let first = MockNode::scripted(
+        move |_, earlier_calls| if earlier_calls == 0 { reply_from(1, 5) } else { reply_from(2, 6) },
+    )
+    .await;
+    let second = MockNode::scripted(
+        move |_, earlier_calls| if earlier_calls == 0 { reply_from(2, 6) } else { reply_from(1, 5) },
+    )
+    .await;
     let client = Client::builder()
         .named_node("0000000000000001", first.url())
         .named_node("0000000000000002", second.url())
         .build()
         .unwrap();
-    let mut asked = Vec::new();
+    let mut targets = Vec::new();
     for _ in 0..5 {
-        asked.push(client.call(&call()).await.unwrap().asked.to_string());
+        targets.push(client.call(&call()).await.unwrap().asked.to_string());
     }
-    assert_eq!(asked, [first.url(), first.url(), second.url(), second.url(), second.url()]);
+    assert_eq!(targets, [first.url(), first.url(), second.url(), second.url(), second.url()]);
 }
 
 #[tokio::test]
-async fn an_owner_that_dies_is_replaced_by_any_node() {
-    let seat = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let owner_at = seat.local_addr().unwrap();
-    let owner = Node::on(seat, |_, _| ran_by(2, 5, None));
-    let other = Node::that(ran_by(2, 5, Some(owner_at))).await;
+async fn falls_back_when_owner_dies() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let owner_address = listener.local_addr().unwrap();
+    let owner = MockNode::with_listener(listener, |_, _| ran_by(2, 5, None));
+    let other = MockNode::always(ran_by(2, 5, Some(owner_address))).await;
     let client = Client::open([other.url()]).unwrap();
     client.call(&call()).await.unwrap();
     drop(owner);
-    // An idle connection to it may be taken for a live one: only a call that may be repeated is sure to get through.
+    // The pool may reuse a dead idle connection, so only an idempotent call is certain to succeed.
     let reply = client.call(&call().idempotent()).await.unwrap();
     assert_eq!(reply.asked.to_string(), other.url());
 }
 
-/// A node that gives the map, in which all shards belong to node 2, and passes calls on.
-async fn node_with_map(owner_at: SocketAddr) -> Node {
-    let nodes = json!([{ "id": "0000000000000002", "http": owner_at.to_string() }]).to_string();
+/// Starts a node that forwards calls and serves a map in which node 2 owns every shard.
+async fn node_with_map(owner_address: SocketAddr) -> MockNode {
+    let nodes = json!([{ "id": "0000000000000002", "http": owner_address.to_string() }]).to_string();
     let shards: Vec<_> = (0..SHARD_COUNT)
         .map(|shard| json!({ "shard": shard, "owner": "0000000000000002", "epoch": 5 }))
         .collect();
     let shards = json!(shards).to_string();
-    Node::by(move |path, _| match path {
-        "/v1/nodes" => Answer::Words(200, nodes.clone()),
-        "/v1/shards" => Answer::Words(200, shards.clone()),
+    MockNode::scripted(move |path, _| match path {
+        "/v1/nodes" => MockResponse::Raw(200, nodes.clone()),
+        "/v1/shards" => MockResponse::Raw(200, shards.clone()),
         _ => ran_by(2, 5, None),
     })
     .await
 }
 
 #[tokio::test]
-async fn the_map_is_read_with_the_token_and_calls_are_direct_from_the_first_on() {
-    let owner = Node::that(ran_by(2, 5, None)).await;
+async fn fetched_map_routes_first_call_directly() {
+    let owner = MockNode::always(ran_by(2, 5, None)).await;
     let seed = node_with_map(owner.address).await;
     let client = Client::builder().node(seed.url()).token("secret").build().unwrap();
     client.read_map().await.unwrap();
@@ -146,8 +152,8 @@ async fn the_map_is_read_with_the_token_and_calls_are_direct_from_the_first_on()
 }
 
 #[tokio::test]
-async fn the_map_is_read_by_itself_while_calls_go_on() {
-    let owner = Node::that(ran_by(2, 5, None)).await;
+async fn fetches_map_in_background() {
+    let owner = MockNode::always(ran_by(2, 5, None)).await;
     let seed = node_with_map(owner.address).await;
     let client = Client::builder().node(seed.url()).token("secret").build().unwrap();
     assert_eq!(client.call(&call()).await.unwrap().asked.to_string(), seed.url());
@@ -161,8 +167,8 @@ async fn the_map_is_read_by_itself_while_calls_go_on() {
 }
 
 #[tokio::test]
-async fn a_connector_of_ones_own_makes_the_connections() {
-    // This one speaks no TLS: it is asked, and says so.
+async fn uses_custom_connector() {
+    // This connector does not support TLS, so its error shows that it was used.
     let client =
         Client::builder().node("https://127.0.0.1:1").connector(HttpConnector::new()).attempts(1).build();
     let error = client.unwrap().call(&call()).await.unwrap_err();
@@ -171,8 +177,8 @@ async fn a_connector_of_ones_own_makes_the_connections() {
 }
 
 #[tokio::test]
-async fn a_map_that_cannot_be_read_is_an_error_that_says_who_was_asked() {
-    let seed = Node::that(Answer::Words(401, "no".to_owned())).await;
+async fn map_error_names_tried_nodes() {
+    let seed = MockNode::always(MockResponse::Raw(401, "no".to_owned())).await;
     let without = Client::open([seed.url()]).unwrap();
     assert_eq!(without.read_map().await, Err(MapError::NoToken));
     let with = Client::builder().node(seed.url()).token("wrong").build().unwrap();

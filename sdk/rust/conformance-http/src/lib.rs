@@ -1,6 +1,6 @@
-//! The conformance guest of wasi:http in Rust; `sdk/CONFORMANCE.md` says what each method does.
+//! The `wasi:http` conformance guest in Rust. `sdk/CONFORMANCE.md` specifies each method.
 //!
-//! It is made of `wstd` and the interfaces alone: a component of wasi:http in Rust needs no SDK.
+//! It uses only `wstd` and the WIT interfaces, since an HTTP component in Rust needs no SDK.
 
 use std::hint::black_box;
 use std::sync::Once;
@@ -36,20 +36,20 @@ wit_bindgen::generate!({
     generate_all,
 });
 
-/// Digits of a number of bytes: what fits a component's memory, with room to spare.
+/// Maximum digits of a byte count, so that it fits easily in a component's memory.
 const DIGITS_MAX: usize = 9;
 
-/// What a request is answered with.
+/// A buffered HTTP response.
 struct Answer {
     status: u16,
     headers: Vec<(String, Vec<u8>)>,
     body: Vec<u8>,
 }
 
-/// A request, taken whole.
+/// A buffered HTTP request.
 struct Asked {
     key: String,
-    /// The key as the path has it.
+    /// The key, percent-encoded as in the path.
     segment: String,
     headers: Vec<(String, Vec<u8>)>,
     body: Vec<u8>,
@@ -66,7 +66,7 @@ async fn main(request: Request<Body>) -> Result<Response<Body>, Error> {
     Ok(response.body(answer.body.into())?)
 }
 
-/// Says in the log what a panic says: for `wasm32-unknown-unknown` the standard library prints nothing.
+/// Logs panic messages, because the standard library prints nothing on `wasm32-unknown-unknown`.
 fn log_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -76,7 +76,7 @@ fn log_panics() {
     });
 }
 
-/// The inner error is a response, too: it ended the work early.
+/// Handles a request. The inner `Err` is also a response, used for early returns.
 async fn answer(request: Request<Body>) -> Result<Result<Answer, Answer>, Error> {
     let (head, mut body) = request.into_parts();
     let mut segments = head.uri.path().split('/').skip(1);
@@ -192,7 +192,7 @@ fn publish(kept: &Bucket, key: &str, data: &str) -> Result<Answer, Answer> {
     Ok(bytes(Vec::new()))
 }
 
-/// All keys that begin so, page by page.
+/// Returns all keys that start with `prefix`, reading page by page.
 fn keys(kept: &Bucket, prefix: &str) -> Result<Vec<String>, Answer> {
     let (mut keys, mut cursor) = (Vec::new(), None);
     loop {
@@ -217,7 +217,7 @@ impl Asked {
         str::from_utf8(&self.body).map_err(|_| text(400, "the body must be UTF-8"))
     }
 
-    /// The body as a number; `parse` would take a sign, too.
+    /// Parses the body as a number. Unlike `parse`, it rejects a sign.
     fn decimal(&self) -> Result<usize, Answer> {
         let body = self.text().unwrap_or_default();
         let digits = body.len() <= DIGITS_MAX && body.bytes().all(|byte| byte.is_ascii_digit());
@@ -226,7 +226,7 @@ impl Asked {
     }
 }
 
-/// Decodes `%20` and the like.
+/// Percent-decodes `text`.
 fn decoded(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -243,7 +243,7 @@ fn decoded(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// What the host did not do, in its words.
+/// Converts a store error to a 500 response with the host's message.
 fn not_done(error: store::Error) -> Answer {
     match error {
         store::Error::Other(words) => text(500, &words),

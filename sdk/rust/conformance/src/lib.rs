@@ -1,33 +1,33 @@
-//! One method for each thing that a handler can do: what each SDK is checked with.
+//! The conformance guest that every SDK is tested with. It has one method for each handler capability.
 //!
-//! | method | body | answer |
+//! | method | body | reply |
 //! |---|---|---|
 //! | `echo` | any bytes | the request's headers and body |
-//! | `put` | the value | empty; it is kept under the request's key |
-//! | `get` | none | the value; `not-found` "nothing is kept under this key" where there is none |
-//! | `delete` | none | empty, whether there was a value or not |
-//! | `scan` | the beginning of keys, text | those keys of the shard, in order, as a JSON list |
-//! | `rollback` | the value | `failed` "rolled back", after it was written under the request's key |
-//! | `invalid`, `not-found`, `conflict`, `failed` | a text | that failure with that text |
-//! | `large` | a decimal | as many bytes of `x` |
+//! | `put` | the value | empty; stores the value under the request's key |
+//! | `get` | none | the value, or `not-found` "nothing is kept under this key" |
+//! | `delete` | none | empty, whether or not the value existed |
+//! | `scan` | a key prefix, as text | the shard's matching keys, in order, as a JSON list |
+//! | `rollback` | the value | `failed` "rolled back", after writing the value under the request's key |
+//! | `invalid`, `not-found`, `conflict`, `failed` | a message | that failure with that message |
+//! | `large` | a decimal | that many bytes of `x` |
 //! | `place` | none | where the handler runs, as JSON: the fields of `shard-info.place`, with `_` for `-` |
-//! | `config` | the name of a setting | its value; `not-found` "there is no such setting" where there is none |
-//! | `later` | a decimal | empty; the timer `later` is set, due in so many milliseconds, which calls `put` with `fired` |
-//! | `repeat` | a time zone | empty; the timer `later` is set by the calendar of that zone, and calls `put` with `fired` each second |
+//! | `config` | the name of a setting | its value, or `not-found` "there is no such setting" |
+//! | `later` | a decimal | empty; sets the timer `later` to call `put` with `fired` after that many milliseconds |
+//! | `repeat` | a time zone | empty; sets the calendar timer `later` in that zone to call `put` with `fired` every second |
 //! | `timers` | none | the names of the key's timers, in order, as a JSON list |
-//! | `cancel` | none | `true` if the timer `later` was removed, `false` if there is none |
-//! | `erase` | none | empty; the object of the call is erased |
-//! | `send` | any | empty; the body is sent to the key `KEY-sent`, as a message that calls `put` |
-//! | `ask` | a key | what that key answers to `get`; without an answer `failed`, with the case of the error and its words |
-//! | `view` | none | the value, or nothing, with the header `shardloom-feed: *` |
-//! | `publish` | a text | empty; it is hinted as `soon`, kept under the request's key and published as `put`, and all followers are rechecked |
-//! | `log` | a line | empty; the line is logged at level info |
-//! | `trap` | none | none: it panics |
-//! | `spin` | none | none: it loops without end |
-//! | `alloc` | a decimal | none: it allocates pieces of so many bytes until the host refuses, and traps |
+//! | `cancel` | none | `true` if the timer `later` was cancelled, `false` if it did not exist |
+//! | `erase` | none | empty; erases the call's object |
+//! | `send` | any | empty; sends the body as a `put` message to the key `KEY-sent` |
+//! | `ask` | a key | that key's reply to the query `get`, or `failed` with the error's kind and message |
+//! | `view` | none | the value or an empty body, with the header `shardloom-feed: *` |
+//! | `publish` | text | empty; sends the text as the ephemeral event `soon`, stores it under the request's key, publishes it as `put`, and rechecks all subscribers |
+//! | `log` | a line | empty; logs the line at level info |
+//! | `trap` | none | none: panics |
+//! | `spin` | none | none: loops forever |
+//! | `alloc` | a decimal | none: allocates chunks of that many bytes until the host denies more memory, then traps |
 //!
-//! Any other method, and a body that is not what it should be, is `invalid`: a decimal has one to nine digits and nothing else. The guests of
-//! the other SDKs behave alike, in the same words.
+//! An unknown method or a malformed body fails with `invalid`. A decimal is one to nine digits and nothing
+//! else. The conformance guests of the other SDKs have the same behavior and the same messages.
 
 #[cfg(test)]
 mod tests;
@@ -68,7 +68,7 @@ const METHODS: [&str; 26] = [
     "alloc",
 ];
 
-/// Digits of a number of bytes: what fits a component's memory, with room to spare.
+/// Maximum digits of a byte count, so that it fits easily in a component's memory.
 const DIGITS_MAX: usize = 9;
 
 fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
@@ -161,7 +161,7 @@ fn allocate_without_end(piece_bytes: usize) -> ! {
     }
 }
 
-/// The body as a number; `parse` would take a sign, too.
+/// Parses the body as a number. Unlike `parse`, it rejects a sign.
 fn decimal(call: &Call) -> Result<usize, Failure> {
     let text = call.text().unwrap_or_default();
     let digits = text.len() <= DIGITS_MAX && text.bytes().all(|byte| byte.is_ascii_digit());

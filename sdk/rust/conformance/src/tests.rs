@@ -1,4 +1,4 @@
-//! The methods, each on a shard without a cluster.
+//! Tests each method on the test host.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ fn shard() -> Shard {
 }
 
 #[test]
-fn echo_answers_with_headers_and_body() {
+fn echo_returns_headers_and_body() {
     let reply = shard().call_with("k", "echo", &[("x-a", "1"), ("x-a", "2")], [0, 255]).unwrap();
     let pair = |value: &str| ("x-a".to_owned(), value.to_owned());
     assert_eq!((reply.headers, reply.body), (vec![pair("1"), pair("2")], vec![0, 255]));
 }
 
 #[test]
-fn a_register_is_put_got_and_deleted() {
+fn put_get_and_delete() {
     let mut shard = shard();
     assert!(matches!(shard.call("k", "get", ""), Err(Failure::NotFound(_))));
     shard.call("k", "put", "v").unwrap();
@@ -31,7 +31,7 @@ fn a_register_is_put_got_and_deleted() {
 }
 
 #[test]
-fn a_scan_lists_all_keys_that_begin_alike_whatever_their_number() {
+fn scan_lists_all_matching_keys() {
     let mut shard = shard().with_row("a", "").with_row("l", "").with_row("n", "");
     for number in 0..2_500 {
         shard = shard.with_row(format!("m{number:04}"), "");
@@ -43,7 +43,7 @@ fn a_scan_lists_all_keys_that_begin_alike_whatever_their_number() {
 }
 
 #[test]
-fn a_timer_fires_when_it_is_due_unless_it_was_cancelled() {
+fn timer_fires_unless_cancelled() {
     let mut shard = shard();
     shard.call("k", "later", "50").unwrap();
     shard.call("other", "later", "50").unwrap();
@@ -57,7 +57,7 @@ fn a_timer_fires_when_it_is_due_unless_it_was_cancelled() {
 }
 
 #[test]
-fn what_is_published_is_told_viewed_and_asked_for() {
+fn published_value_reaches_feed_and_queries() {
     let mut shard = shard();
     assert_eq!(
         shard.call("other", "ask", "k"),
@@ -73,7 +73,7 @@ fn what_is_published_is_told_viewed_and_asked_for() {
 }
 
 #[test]
-fn a_failed_call_leaves_the_value_of_before() {
+fn failed_call_rolls_back() {
     let mut shard = shard();
     shard.call("k", "put", "before").unwrap();
     assert_eq!(shard.call("k", "rollback", "after"), Err(Failure::failed("rolled back")));
@@ -81,7 +81,7 @@ fn a_failed_call_leaves_the_value_of_before() {
 }
 
 #[test]
-fn each_failure_has_its_kind_and_its_text() {
+fn failures_carry_kind_and_message() {
     let mut shard = shard();
     for (method, failure) in [
         ("invalid", Failure::invalid("w")),
@@ -97,7 +97,7 @@ fn each_failure_has_its_kind_and_its_text() {
 }
 
 #[test]
-fn a_large_reply_has_as_many_bytes_as_asked_for() {
+fn large_returns_requested_size() {
     let mut shard = shard();
     assert_eq!(shard.call("k", "large", "70000").unwrap().body, vec![b'x'; 70_000]);
     let words = Failure::invalid("the body must be a decimal below 10^9");
@@ -107,7 +107,7 @@ fn a_large_reply_has_as_many_bytes_as_asked_for() {
 }
 
 #[test]
-fn place_config_and_log_reach_what_surrounds_the_call() {
+fn place_config_and_log_reach_host() {
     let mut shard = shard().with_config("greeting", "hello").at(|place| place.shard_count = 7);
     let place = shard.call("k", "place", "").unwrap().body;
     let expected =
@@ -128,12 +128,12 @@ fn trap_panics() {
 
 #[test]
 #[should_panic(expected = "reply_bytes allows 8388608")]
-fn a_reply_over_the_bound_is_not_given() {
+fn oversized_reply_panics() {
     let _ = shard().call("k", "large", "8388609");
 }
 
 #[test]
-fn what_is_too_large_is_refused_in_the_words_of_a_node() {
+fn size_errors_match_node_messages() {
     let mut shard = shard();
     let words = Failure::invalid("the key has 1100 bytes; key_bytes allows 1024");
     assert_eq!(shard.call(&"k".repeat(1_100), "put", "x"), Err(words));

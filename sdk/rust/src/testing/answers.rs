@@ -1,4 +1,4 @@
-//! Who answers a handler's questions in a test: the handler for its own workload, the test for others.
+//! Query handling in tests. The handler serves its own workload, and mocks serve the others.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -7,13 +7,13 @@ use std::fmt;
 use crate::ask_error::AskError;
 use crate::{Failure, Reply};
 
-/// The most bytes of an answer, as on a node.
+/// Maximum size of a query reply, as on a node.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// Answers for the objects of a workload, by key, method and body.
+/// A mock for the queries to a workload. It takes the key, method and body.
 pub(super) type Answerer = Box<dyn FnMut(&str, &str, &[u8]) -> Result<Vec<u8>, AskError>>;
 
-/// The other workloads of a test, by name.
+/// Mocks of other workloads, by name.
 #[derive(Default)]
 pub(super) struct Others(BTreeMap<String, Answerer>);
 
@@ -22,7 +22,8 @@ impl Others {
         self.0.insert(workload.to_owned(), answerer);
     }
 
-    /// Panics where the test has not said what the workload answers: a handler could take an error for that workload's.
+    /// Runs the workload's mock. Panics if there is none, because the handler could mistake an error for the
+    /// workload's own.
     pub(super) fn ask(
         &mut self,
         workload: &str,
@@ -46,7 +47,7 @@ impl fmt::Debug for Others {
     }
 }
 
-/// What an asker hears of how the handler has ended.
+/// Converts the handler's outcome to the result of the query.
 pub(super) fn heard(ended: std::thread::Result<Result<Reply, Failure>>) -> Result<Vec<u8>, AskError> {
     match ended {
         Ok(Ok(reply)) => bounded(reply.body),

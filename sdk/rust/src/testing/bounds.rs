@@ -1,26 +1,26 @@
-//! What a call may write and answer: the bounds that a cluster has unless a deploy sets others.
+//! Limits on a call's writes and reply. The defaults match those of a cluster.
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-/// The bounds of a workload, named as `shardloom deploy --limit` names them.
+/// The limits of a workload, named as in `shardloom deploy --limit`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// Bytes of a key of the state.
+    /// Maximum bytes of a row key.
     pub key_bytes: usize,
-    /// Bytes of a value of the state.
+    /// Maximum bytes of a value.
     pub value_bytes: usize,
-    /// Keys that one call may change.
+    /// Maximum number of keys that one call may change.
     pub changes: usize,
-    /// Bytes of keys and values that one call may change, all together; each key counts one byte more.
+    /// Maximum total bytes of the keys and values that one call may change. Each key counts one extra byte.
     pub batch_bytes: usize,
-    /// Bytes of keys and values that the workload may keep on one shard; each key counts one byte more.
+    /// Maximum total bytes of the workload's keys and values on one shard. Each key counts one extra byte.
     pub state_bytes: usize,
-    /// Bytes of a reply's body.
+    /// Maximum bytes of a reply's body.
     pub reply_bytes: usize,
-    /// Headers of a reply.
+    /// Maximum number of headers in a reply.
     pub reply_headers: usize,
-    /// Bytes of all header names and values of a reply.
+    /// Maximum total bytes of a reply's header names and values.
     pub reply_header_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The host's side of a test: each import is a line to `shardloom world`.
+//! The host implementation for tests. Each import sends one line to `shardloom world`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use crate::state_error::StateError;
 use crate::timer::{Dates, Due, Timer};
 use crate::{AskError, Call, Failure, Handler, Reply, State};
 
-/// What a handler under test can ask for.
+/// The [`Host`] of a handler under test.
 #[derive(Debug)]
 pub(super) struct Desk {
     pipe: RefCell<Pipe>,
@@ -28,7 +28,7 @@ pub(super) struct Desk {
 }
 
 impl Desk {
-    /// With the name and the settings of the project.
+    /// Starts the test host, and loads the project's name and settings.
     pub(super) fn open(handler: Handler) -> Desk {
         let (others, config, place, lines) = Default::default();
         let desk = Desk { pipe: RefCell::new(Pipe::open()), handler, others, config, place, lines };
@@ -38,13 +38,13 @@ impl Desk {
         desk
     }
 
-    /// Runs the handler for a call or a question that has begun.
+    /// Runs the handler for a call or query that the test host has started.
     pub(super) fn handle(self: &Rc<Self>, request: Request) -> Result<Reply, Failure> {
         let host: Rc<dyn Host> = self.clone();
         (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host))
     }
 
-    /// Ends the call or the question as the handler has. A question within a call fails if it has written.
+    /// Finishes the call or query with the handler's outcome. A query within a call fails if it wrote.
     pub(super) fn end(&self, ended: &std::thread::Result<Result<Reply, Failure>>) -> Result<(), AskError> {
         let how = match ended {
             Ok(Ok(_)) => "done",
@@ -58,7 +58,7 @@ impl Desk {
         self.pipe.borrow_mut().ask(word, values)
     }
 
-    /// Sends a line of texts that is never refused.
+    /// Sends a command with text arguments that cannot be rejected.
     pub(super) fn tell(&self, word: &str, texts: &[&str]) -> Said {
         let values: Vec<Value<'_>> = texts.iter().map(|text| of(text)).collect();
         self.read(word, &values)
@@ -68,7 +68,7 @@ impl Desk {
         self.ask(word, values).expect("only writes are refused")
     }
 
-    /// A page of the timers of a key, or of the call under way.
+    /// Returns one page of the timers of `key`, which defaults to the current call's key.
     pub(super) fn timers_of(&self, key: Option<&str>, after: Option<&str>, timers_max: u32) -> Vec<Timer> {
         let said = self.read("timers", &[key.and_then(of), after.and_then(of), of(&timers_max.to_string())]);
         let timer = |row: &[Option<Vec<u8>>]| Timer {

@@ -1,4 +1,4 @@
-//! The pipe to `shardloom world`, which keeps the state of a test by the rules of a cluster.
+//! The connection to `shardloom world`, which stores a test's state with the same rules as a cluster.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -17,26 +17,27 @@ use crate::state_error::StateError;
 /// The directory of this SDK.
 const SDK: &str = env!("CARGO_MANIFEST_DIR");
 
-/// A value of a line, or none.
+/// An optional argument of a command.
 pub(super) type Value<'a> = Option<&'a [u8]>;
 
-/// The values of an answer.
+/// The values of a response.
 pub(super) type Said = Vec<Option<Vec<u8>>>;
 
-/// How long an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
+/// Response timeout. A response takes under a millisecond, so only a hung process reaches it.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(60);
 
 const ENDED: &str = "the test host exited: check stderr for the cause";
 const SILENT: &str = "the test host is not responding: check that the shardloom binary in SHARDLOOM_BIN or \
                       PATH matches this SDK's version";
 
-/// A process of its own, which ends when this is dropped.
+/// A test host process, which is killed on drop.
 #[derive(Debug)]
 pub(super) struct Pipe {
     process: Child,
     asked: Asked,
     answers: BufReader<Answers>,
-    /// Why a line got no answer. Later lines fail with it: a late answer would be taken for theirs.
+    /// The reason why an earlier command got no response. Later commands fail with it, so that a late
+    /// response is not mistaken for theirs.
     trouble: Option<&'static str>,
 }
 
@@ -54,13 +55,14 @@ impl Pipe {
         })
     }
 
-    /// The command is taken because it holds the other ends: only without it does the end of the process show.
+    /// Consumes `command`, because it holds the child's ends of the connection. The child's exit is only
+    /// detected once they are closed.
     fn start(mut command: Command, wait_max: Duration) -> io::Result<Pipe> {
         let (asked, answers) = connect(&mut command, wait_max)?;
         Ok(Pipe { process: command.spawn()?, asked, answers: BufReader::new(answers), trouble: None })
     }
 
-    /// Sends a line, and gives the values of the answer, or what a handler is refused with.
+    /// Sends a command. Returns the values of the response, or the error for the handler.
     pub(super) fn ask(&mut self, word: &str, values: &[Value<'_>]) -> Result<Said, StateError> {
         let (case, said) = self.send(word, values);
         match &*case {
@@ -73,7 +75,7 @@ impl Pipe {
         }
     }
 
-    /// The same for a line that begins or ends a question.
+    /// Like [`Pipe::ask`], for a command that starts or finishes a query.
     pub(super) fn question(&mut self, word: &str, values: &[Value<'_>]) -> Result<Said, AskError> {
         let (case, said) = self.send(word, values);
         match &*case {
@@ -85,7 +87,7 @@ impl Pipe {
         }
     }
 
-    /// Sends a line, and gives the first word and the values of the answer.
+    /// Sends a command, and returns the status word and the values of the response.
     fn send(&mut self, word: &str, values: &[Value<'_>]) -> (String, Said) {
         let mut line = word.to_owned();
         for value in values {
@@ -100,7 +102,7 @@ impl Pipe {
         (words.next().unwrap_or_default().to_owned(), words.map(bytes).collect())
     }
 
-    /// Gives the line that answers this one, or says why there is none.
+    /// Sends a line, and returns the response line or the reason why there is none.
     fn exchange(&mut self, line: &str) -> Result<String, &'static str> {
         if let Some(trouble) = self.trouble {
             return Err(trouble);
@@ -117,13 +119,13 @@ impl Pipe {
 
 impl Drop for Pipe {
     fn drop(&mut self) {
-        // One that hangs would not end with its input.
+        // A hung process would not exit when its input closes.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Gives a command its input and output: a socket, which unlike a pipe can have a deadline.
+/// Connects the command's stdin and stdout to a socket, which unlike a pipe supports timeouts.
 #[cfg(unix)]
 fn connect(command: &mut Command, wait_max: Duration) -> io::Result<(Asked, Answers)> {
     use std::os::fd::OwnedFd;
@@ -135,7 +137,7 @@ fn connect(command: &mut Command, wait_max: Duration) -> io::Result<(Asked, Answ
     Ok((ours.try_clone()?, ours))
 }
 
-/// Gives a command its input and output, without a deadline.
+/// Connects the command's stdin and stdout to pipes, without a timeout.
 #[cfg(not(unix))]
 fn connect(command: &mut Command, _: Duration) -> io::Result<(Asked, Answers)> {
     let ((input, asked), (answers, output)) = (io::pipe()?, io::pipe()?);
@@ -143,7 +145,7 @@ fn connect(command: &mut Command, _: Duration) -> io::Result<(Asked, Answers)> {
     Ok((asked, answers))
 }
 
-/// A value of an answer as text.
+/// Converts a response value to text.
 pub(super) fn text(value: &Option<Vec<u8>>) -> String {
     String::from_utf8_lossy(value.as_deref().unwrap_or_default()).into_owned()
 }
@@ -152,7 +154,8 @@ fn bytes(word: &str) -> Option<Vec<u8>> {
     (0..word.len()).step_by(2).map(|at| u8::from_str_radix(word.get(at..at + 2)?, 16).ok()).collect()
 }
 
-/// The one that is named, or the one that has made the project, or the one on the path.
+/// Returns the `shardloom` binary: `SHARDLOOM_BIN`, else the one that created the project, else the one on
+/// `PATH`.
 fn program() -> OsString {
     let named = std::env::var_os("SHARDLOOM_BIN").filter(|named| !named.is_empty());
     let note = std::fs::read_to_string(Path::new(SDK).join(".shardloom-program")).unwrap_or_default();
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_hangs_is_told_from_one_that_has_ended() {
+    fn distinguishes_hung_from_exited_process() {
         let short = Duration::from_millis(20);
         check("exec sleep 600", short, "now\n", SILENT);
         check("exec sleep 600", short, &"0".repeat(4 << 20), SILENT);

@@ -1,50 +1,50 @@
-//! What a test hears as a follower of everything.
+//! Feed notifications, as a test observes them for all objects and topics.
 
 use super::pipe::text;
 
-/// What the followers of an object were told.
+/// A notification that was sent to an object's subscribers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Told {
     /// The key of the object.
     pub key: String,
-    /// How they were told.
+    /// The kind of notification.
     pub kind: ToldKind,
-    /// The topic.
+    /// The notification's topic.
     pub topic: String,
-    /// The data; empty for a recheck.
+    /// The payload, which is empty for a recheck.
     pub data: String,
 }
 
-/// How followers are told.
+/// The kind of a feed notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ToldKind {
-    /// By [`Feed::publish`](crate::Feed::publish).
+    /// Sent by [`Feed::publish`](crate::Feed::publish).
     Event,
-    /// By [`Feed::hint`](crate::Feed::hint).
+    /// Sent by [`Feed::hint`](crate::Feed::hint).
     Hint,
-    /// By [`Feed::recheck`](crate::Feed::recheck).
+    /// Sent by [`Feed::recheck`](crate::Feed::recheck).
     Recheck,
 }
 
 impl Told {
-    /// An event, to compare with.
+    /// Creates an event, for use in assertions.
     pub fn event(key: &str, topic: &str, data: &str) -> Told {
         Told { key: key.to_owned(), kind: ToldKind::Event, topic: topic.to_owned(), data: data.to_owned() }
     }
 
-    /// A hint, to compare with.
+    /// Creates an ephemeral event, for use in assertions.
     pub fn hint(key: &str, topic: &str, data: &str) -> Told {
         Told { kind: ToldKind::Hint, ..Told::event(key, topic, data) }
     }
 
-    /// A recheck, to compare with.
+    /// Creates a recheck, for use in assertions.
     pub fn recheck(key: &str, topic: &str) -> Told {
         Told { kind: ToldKind::Recheck, ..Told::event(key, topic, "") }
     }
 
-    /// Reads four values of the answer to `told`.
+    /// Parses one row of four values from the response to the "told" command.
     pub(super) fn of(row: &[Option<Vec<u8>>]) -> Told {
         let kind = match &*text(&row[1]) {
             "event" => ToldKind::Event,

@@ -1,9 +1,9 @@
-//! Handlers tell their followers, and tests read it.
+//! Publishing from handlers, and reading the events in tests.
 
 use shardloom_guest::testing::{Shard, Told};
 use shardloom_guest::{Call, Failure, Reply, State, StateError};
 
-/// Hints, publishes and rechecks with the method as the topic. Then it fails, if the body says so.
+/// Calls `hint`, `publish` and `recheck` with the method as the topic. Then fails if the body is `fail`.
 fn tell(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     state.feed().hint(call.method(), "soon")?;
     state.feed().publish(call.method(), call.text()?)?;
@@ -11,7 +11,7 @@ fn tell(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     if call.body() == b"fail" { Err(Failure::conflict("as asked")) } else { Ok(Reply::empty()) }
 }
 
-/// Says how each of the three is refused.
+/// Replies with the outcomes of `hint`, `publish` and `recheck`.
 fn refusals(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     let (mut feed, topic, data) = (state.feed(), call.method(), call.text()?);
     let cases =
@@ -26,7 +26,7 @@ fn refusals(call: &Call, state: &mut State) -> Result<Reply, Failure> {
 }
 
 #[test]
-fn a_test_reads_once_what_was_told() {
+fn notifications_are_read_once() {
     let mut shard = Shard::new(tell);
     shard.call("b7", "moved", "grün").unwrap();
     let told =
@@ -36,14 +36,14 @@ fn a_test_reads_once_what_was_told() {
 }
 
 #[test]
-fn of_a_call_that_fails_only_hints_are_told() {
+fn failed_call_sends_only_ephemeral_events() {
     let mut shard = Shard::new(tell);
     assert_eq!(shard.call("b7", "moved", "fail"), Err(Failure::conflict("as asked")));
     assert_eq!(shard.told(), [Told::hint("b7", "moved", "soon")]);
 }
 
 #[test]
-fn what_is_not_told_says_why() {
+fn feed_errors_report_their_cause() {
     let mut shard = Shard::new(refusals);
     assert_eq!(shard.call("b7", "a,b", "").unwrap().body, b"invalid invalid invalid");
     assert_eq!(shard.ask("b7", "moved", "").unwrap().body, b"refused refused refused");

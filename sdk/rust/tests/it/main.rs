@@ -1,4 +1,4 @@
-//! What the SDK promises, as a handler's author sees it, on `shardloom world`.
+//! Tests of the SDK's public API, on `shardloom world`.
 
 mod feed;
 mod questions;

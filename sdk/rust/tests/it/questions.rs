@@ -1,9 +1,10 @@
-//! Handlers ask, and tests do.
+//! Queries from handlers and from tests.
 
 use shardloom_guest::testing::Shard;
 use shardloom_guest::{AskError, Call, Failure, Origin, Reply, State};
 
-/// `ask` writes, asks what its body names as `[workload, key, method]`, and writes again. It replies with what it has heard.
+/// The method `ask` writes, queries the `[workload, key, method]` in its body, and writes again. It replies
+/// with the query's result.
 fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     match call.method() {
         "ask" => {
@@ -34,14 +35,14 @@ fn shard() -> Shard {
     Shard::new(handle).with_row("ada", "before").with_row("bob", "kept")
 }
 
-/// What `ada` hears.
+/// Returns the result of a query sent by `ada`.
 fn heard(shard: &mut Shard, workload: Option<&str>, key: &str, method: &str) -> String {
     let body = serde_json::json!([workload, key, method]).to_string();
     String::from_utf8(shard.call("ada", "ask", body).expect("a reply").body).expect("a text")
 }
 
 #[test]
-fn the_handler_answers_for_its_workload_and_the_call_goes_on() {
+fn handler_serves_own_workload_queries() {
     let mut shard = shard();
     assert_eq!(heard(&mut shard, None, "bob", "get"), "kept");
     assert_eq!([shard.value("ada"), shard.value("after")], [Some("asking".into()), Some("ada".into())]);
@@ -49,23 +50,23 @@ fn the_handler_answers_for_its_workload_and_the_call_goes_on() {
 }
 
 #[test]
-fn an_object_that_asks_itself_answers_as_it_was_before_the_call() {
+fn self_query_sees_state_before_call() {
     assert_eq!(heard(&mut shard(), None, "ada", "get"), "before");
 }
 
 #[test]
-fn whoever_answers_knows_who_asks_and_gets_the_body() {
+fn query_carries_origin_and_body() {
     let reply = shard().call("a b/ü", "ask", r#"[null, "bob", "who"]"#).unwrap();
     assert_eq!(reply.body, "test a b/ü [0, 255]".as_bytes());
 }
 
 #[test]
-fn a_refusal_is_declined_in_the_words_of_the_object() {
+fn failure_becomes_declined_with_message() {
     assert_eq!(heard(&mut shard(), None, "eve", "get"), "declined: nothing");
 }
 
 #[test]
-fn a_question_that_writes_sends_or_panics_fails_and_leaves_nothing() {
+fn writing_or_panicking_query_rolls_back() {
     let mut shard = shard();
     for method in ["put", "send"] {
         assert!(heard(&mut shard, None, "bob", method).starts_with("failed: "), "{method}");
@@ -75,12 +76,12 @@ fn a_question_that_writes_sends_or_panics_fails_and_leaves_nothing() {
 }
 
 #[test]
-fn a_question_may_not_ask() {
+fn nested_query_is_rejected() {
     assert!(heard(&mut shard(), None, "bob", "further").starts_with("declined: refused: "));
 }
 
 #[test]
-fn body_and_answer_have_bounds() {
+fn query_body_and_reply_are_limited() {
     let mut shard = shard();
     assert!(
         matches!(shard.call("ada", "long", ""), Err(Failure::Failed(words)) if words.starts_with("invalid: "))
@@ -92,7 +93,7 @@ fn body_and_answer_have_bounds() {
 }
 
 #[test]
-fn the_test_answers_for_other_workloads() {
+fn mock_serves_other_workloads() {
     let mut shard = shard().with_answers("catalog", |key, method, body| match key {
         "tea" => Ok(format!("{method} {body:?}").into()),
         _ => Err(AskError::Declined(format!("no {key}"))),
@@ -103,13 +104,13 @@ fn the_test_answers_for_other_workloads() {
 
 #[test]
 #[should_panic(expected = r#"query to key "tea" of stock, method "count": add Shard::with_answers("stock""#)]
-fn a_workload_without_answers_is_a_mistake_of_the_test() {
+fn query_without_mock_panics() {
     let mut shard = shard().with_answers("catalog", |_, _, _| Ok(Vec::new()));
     heard(&mut shard, Some("stock"), "tea", "count");
 }
 
 #[test]
-fn a_test_asks_as_a_client() {
+fn test_can_query_as_client() {
     let mut shard = shard();
     assert_eq!(shard.ask("bob", "get", "").unwrap().body, b"kept");
     assert_eq!(shard.ask("eve", "get", ""), Err(Failure::not_found("nothing")));
@@ -119,6 +120,6 @@ fn a_test_asks_as_a_client() {
 
 #[test]
 #[should_panic(expected = "tried to write, but was called as a query")]
-fn a_question_of_the_test_may_not_write() {
+fn client_query_cannot_write() {
     let _ = shard().ask("bob", "put", "");
 }

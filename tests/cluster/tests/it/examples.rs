@@ -1,4 +1,4 @@
-//! The applications in `examples/`: their READMEs tell what they answer, and that is what they answer.
+//! Runs the commands in the READMEs under `examples/` and checks their output.
 
 use std::io::Write;
 use std::path::Path;
@@ -7,170 +7,176 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::{Cluster, check};
-use shardloom_harness::{Options, artefacts, until};
+use shardloom_harness::{ClusterOptions, artefacts, until};
 
-/// Where a README says that the component is; the tests may have it elsewhere.
-const BUILT: &str = "target/guests/";
+/// The component directory as written in the READMEs. Tests may build elsewhere.
+const README_GUESTS_DIR: &str = "target/guests/";
 
-/// How the command line begins to say what went wrong.
-const ERROR: &str = "shardloom: ";
+/// The prefix of CLI error messages.
+const ERROR_PREFIX: &str = "shardloom: ";
 
-/// How long messages and timers may take until what they do is seen.
-const SEEN_MAX: Duration = Duration::from_secs(30);
+/// Timeout for the effects of messages and timers to become visible.
+const VISIBLE_MAX: Duration = Duration::from_secs(30);
 
-/// One command of a README, and what is printed below it.
+/// One command of a README, and its expected output.
 #[derive(Debug, PartialEq, Eq)]
-struct Step {
-    words: Vec<String>,
-    /// Empty where the README leaves it out.
+struct ReadmeStep {
+    args: Vec<String>,
+    /// Empty if the README omits the output.
     output: String,
 }
 
-impl Step {
-    /// Whether it changes nothing, so that it may be repeated.
-    fn only_asks(&self) -> bool {
-        let has = |word: &str| self.words.iter().any(|one| one == word);
-        let asks = ["curl", "objects", "state", "timers", "messages"].into_iter().any(has);
-        asks && !["-X", "--data", "--run", "--retry"].into_iter().any(has)
+impl ReadmeStep {
+    /// Returns true if the command changes nothing, so it can be repeated.
+    fn is_read_only(&self) -> bool {
+        let has = |word: &str| self.args.iter().any(|arg| arg == word);
+        let reads = ["curl", "objects", "state", "timers", "messages"].into_iter().any(has);
+        reads && !["-X", "--data", "--run", "--retry"].into_iter().any(has)
     }
 }
 
-/// Where `shardloom dev` has its nodes answer, as READMEs say it.
+/// The node URLs of `shardloom dev`, as written in the READMEs.
 const NODES: [&str; 3] = ["http://127.0.0.1:7080", "http://127.0.0.1:7090", "http://127.0.0.1:7100"];
 
 #[test]
-fn url_shortener_answers_as_its_readme_says() {
-    check(Options::of(3), |cluster| follow(cluster, "url-shortener"));
+fn url_shortener_matches_readme() {
+    check(ClusterOptions::new(3), |cluster| run_readme(cluster, "url-shortener"));
 }
 
 #[test]
-fn rate_limiter_answers_as_its_readme_says() {
-    check(Options::of(3), |cluster| follow(cluster, "rate-limiter"));
+fn rate_limiter_matches_readme() {
+    check(ClusterOptions::new(3), |cluster| run_readme(cluster, "rate-limiter"));
 }
 
 #[test]
-fn leaderboard_answers_as_its_readme_says() {
+fn leaderboard_matches_readme() {
     if let Err(error) = artefacts::guest("leaderboard") {
-        // Straight to the stream: the test runner would keep the words of a test that passes to itself.
+        // Write to stderr directly, because the test runner captures the output of passing tests.
         let _ = writeln!(std::io::stderr(), "skipped, it was not built for want of Python: {error:#}");
         return;
     }
-    check(patient(3), |cluster| follow(cluster, "leaderboard"));
+    check(slow_compile_options(3), |cluster| run_readme(cluster, "leaderboard"));
 }
 
 #[test]
-fn session_store_answers_as_its_readme_says() {
+fn session_store_matches_readme() {
     if let Err(error) = artefacts::guest("session-store") {
         let _ =
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
-    check(patient(3), |cluster| follow(cluster, "session-store"));
+    check(slow_compile_options(3), |cluster| run_readme(cluster, "session-store"));
 }
 
 #[test]
-fn inventory_answers_as_its_readme_says() {
-    check(Options::of(3), |cluster| follow(cluster, "inventory"));
+fn inventory_matches_readme() {
+    check(ClusterOptions::new(3), |cluster| run_readme(cluster, "inventory"));
 }
 
 #[test]
-fn booking_answers_as_its_readme_says() {
+fn booking_matches_readme() {
     if let Err(error) = artefacts::guest("booking") {
         let _ =
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
-    check(patient(3), |cluster| follow_within(cluster, "booking", SEEN_MAX));
+    check(slow_compile_options(3), |cluster| run_readme_within(cluster, "booking", VISIBLE_MAX));
 }
 
 #[test]
-fn board_answers_as_its_readme_says() {
+fn board_matches_readme() {
     if let Err(error) = artefacts::guest("board") {
         let _ =
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
-    check(patient(3), |cluster| follow(cluster, "board"));
+    check(slow_compile_options(3), |cluster| run_readme(cluster, "board"));
 }
 
-/// Nodes that may take their time: a component with an interpreter in it is compiled for minutes where much else runs.
-pub(crate) fn patient(nodes: usize) -> Result<Options> {
+/// Returns options with long compile timeouts. A component that embeds an interpreter takes minutes to
+/// compile on a loaded machine.
+pub(crate) fn slow_compile_options(nodes: usize) -> Result<ClusterOptions> {
     let flags = ["--set", "timings.compile_ms=900000", "--set", "timings.deploy_confirm_ms=900000"];
-    Ok(Options { flags: flags.map(str::to_owned).into(), ..Options::of(nodes)? })
+    Ok(ClusterOptions { flags: flags.map(str::to_owned).into(), ..ClusterOptions::new(nodes)? })
 }
 
-/// Does what a README says, step by step.
-fn follow(cluster: &Cluster, example: &str) -> Result<()> {
-    follow_within(cluster, example, Duration::ZERO)
+/// Runs the steps of an example's README.
+fn run_readme(cluster: &Cluster, example: &str) -> Result<()> {
+    run_readme_within(cluster, example, Duration::ZERO)
 }
 
-/// The same, where commands that change nothing are repeated for so long until they print what they should.
-fn follow_within(cluster: &Cluster, example: &str, seen: Duration) -> Result<()> {
+/// Like [`run_readme`], but retries read-only commands for up to `timeout` until their output matches.
+fn run_readme_within(cluster: &Cluster, example: &str, timeout: Duration) -> Result<()> {
     let path = artefacts::workspace().join("examples").join(example).join("README.md");
     let readme = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let steps = steps(&readme)?;
+    let steps = parse_steps(&readme)?;
     ensure!(!steps.is_empty(), "{} has no commands", path.display());
     let files = tempfile::tempdir().context("a directory for what curl keeps")?;
     for step in steps {
-        let within = if step.only_asks() { seen } else { Duration::ZERO };
-        until("what the README says", within, || take(cluster, files.path(), &step))?;
+        let within = if step.is_read_only() { timeout } else { Duration::ZERO };
+        until("what the README says", within, || check_step(cluster, files.path(), &step))?;
     }
     Ok(())
 }
 
-/// Does one step, and compares what is printed.
-fn take(cluster: &Cluster, files: &Path, Step { words, output }: &Step) -> Result<()> {
+/// Runs one step and compares its output.
+fn check_step(
+    cluster: &Cluster,
+    files: &Path,
+    ReadmeStep { args: words, output }: &ReadmeStep,
+) -> Result<()> {
     let done = run(cluster, files, words.clone())?;
-    let (printed, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    let fails = output.starts_with(ERROR);
-    ensure!(done.status.success() != fails, "{words:?} ended with {}: {said}", done.status);
-    let found = if fails { said.trim() } else { printed.trim() };
+    let (printed, stderr) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    let fails = output.starts_with(ERROR_PREFIX);
+    ensure!(done.status.success() != fails, "{words:?} ended with {}: {stderr}", done.status);
+    let found = if fails { stderr.trim() } else { printed.trim() };
     ensure!(output.is_empty() || found == output, "{words:?}\nanswered {found}\ninstead of {output}");
     Ok(())
 }
 
-/// Runs a command: ours, or curl, in a directory of its own, against the node that its address stands for.
+/// Runs a `shardloom` or `curl` command. `curl` runs in `files`, and is redirected from the README's
+/// addresses to the test's nodes.
 fn run(cluster: &Cluster, files: &Path, mut words: Vec<String>) -> Result<Output> {
     let program = words.remove(0);
     if program == "curl" {
         let mut curl = Command::new("curl");
-        // The addresses stay as they are written: cookies are kept for them.
+        // Leave the URLs as written, because cookies are stored by address.
         for (index, node) in NODES.iter().enumerate() {
-            let (written, meant) = (plain(node), cluster.url(index, ""));
-            curl.args(["--connect-to", &format!("{written}:{}", plain(&meant))]);
+            let (written, actual) = (authority(node), cluster.url(index, ""));
+            curl.args(["--connect-to", &format!("{written}:{}", authority(&actual))]);
         }
         return curl.current_dir(files).args(words).output().context("curl");
     }
-    let words: Vec<String> = words.into_iter().map(here).collect::<Result<_>>()?;
+    let words: Vec<String> = words.into_iter().map(resolve_guest_path).collect::<Result<_>>()?;
     cluster.cli_output(&words.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// The host and port of a node's URL.
-fn plain(url: &str) -> &str {
+/// Returns the host and port of a node's URL.
+fn authority(url: &str) -> &str {
     url.trim_start_matches("http://")
 }
 
-/// A built component is where this build has it.
-fn here(word: String) -> Result<String> {
-    match word.strip_prefix(BUILT).and_then(|file| file.strip_suffix(".wasm")) {
+/// Maps a README's component path to its path in this build.
+fn resolve_guest_path(word: String) -> Result<String> {
+    match word.strip_prefix(README_GUESTS_DIR).and_then(|file| file.strip_suffix(".wasm")) {
         Some(guest) => Ok(artefacts::guest(guest)?.display().to_string()),
         None => Ok(word),
     }
 }
 
-/// The commands in the `console` blocks of a README.
-fn steps(readme: &str) -> Result<Vec<Step>> {
-    let (mut steps, mut in_console) = (Vec::<Step>::new(), false);
+/// Parses the commands in the `console` blocks of a README.
+fn parse_steps(readme: &str) -> Result<Vec<ReadmeStep>> {
+    let (mut steps, mut in_console) = (Vec::<ReadmeStep>::new(), false);
     for line in readme.lines() {
         if line.starts_with("```") {
             in_console = line == "```console";
         } else if let Some(command) = line.strip_prefix("$ ").filter(|_| in_console) {
-            let words = words(command);
+            let words = split_command(command);
             ensure!(
                 words.first().is_some_and(|word| word == "shardloom" || word == "curl"),
                 "neither a command of ours nor curl: {command}"
             );
-            steps.push(Step { words, output: String::new() });
+            steps.push(ReadmeStep { args: words, output: String::new() });
         } else if in_console {
             let step = steps.last_mut().context("output before the first command")?;
             step.output = format!("{}\n{line}", step.output).trim().to_owned();
@@ -179,8 +185,8 @@ fn steps(readme: &str) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
-/// A command's words, as a shell splits them; of all quotes it knows single ones.
-fn words(command: &str) -> Vec<String> {
+/// Splits a command into words like a shell. Only single quotes are supported.
+fn split_command(command: &str) -> Vec<String> {
     let (mut words, mut quoted) = (Vec::new(), false);
     let mut word: Option<String> = None;
     for letter in command.chars() {
@@ -198,16 +204,16 @@ fn words(command: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_readme_is_read_as_a_shell_would_read_it() {
+fn parses_console_blocks() {
     let readme = "$ not this\n```console\n$ shardloom call a --body '{\"b\": 1}' ''\none\ntwo\n$ shardloom status\n```\n\
                   text\n```sh\n$ nor this\n```\n";
-    let step = |words: &[&str], output: &str| Step {
-        words: words.iter().map(|word| (*word).to_owned()).collect(),
+    let step = |words: &[&str], output: &str| ReadmeStep {
+        args: words.iter().map(|word| (*word).to_owned()).collect(),
         output: output.to_owned(),
     };
     let expected = [
         step(&["shardloom", "call", "a", "--body", "{\"b\": 1}", ""], "one\ntwo"),
         step(&["shardloom", "status"], ""),
     ];
-    assert_eq!(steps(readme).expect("the README is in order"), expected);
+    assert_eq!(parse_steps(readme).expect("the README is in order"), expected);
 }

@@ -1,33 +1,34 @@
-//! Disks that are full: shards go to nodes that have room, or say so, and all is well again once there is room.
+//! Full disks: shards move to nodes with free space, or writes are rejected. The cluster recovers once space
+//! is freed.
 
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 use shardloom_harness::http::call_path;
-use shardloom_harness::load::Load;
+use shardloom_harness::load::CounterLoad;
 use shardloom_harness::small_disk::SmallDisk;
 use shardloom_harness::wait::until;
 
-/// The size of a small disk, in MiB: a node takes some 60 of it at first.
+/// Size of the small disk, in MiB. A new node uses about 60 MiB.
 const DISK_MIB: u32 = 256;
-/// The marks of every node, to suit such a disk.
-const MARKS: &str = "limits.disk_low_bytes=67108864,limits.disk_high_bytes=100663296";
-/// How long shards may take to move off a full disk, or back.
+/// Disk watermarks for every node, scaled to the small disk.
+const WATERMARKS: &str = "limits.disk_low_bytes=67108864,limits.disk_high_bytes=100663296";
+/// Timeout for shards to move off a full disk, or back.
 const MOVE_MAX: Duration = Duration::from_secs(180);
 
-fn options(nodes: usize) -> Result<Options> {
-    let flags = ["--set", MARKS].map(str::to_owned).into();
-    Ok(Options { flags, ..Options::of(nodes)? })
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    let flags = ["--set", WATERMARKS].map(str::to_owned).into();
+    Ok(ClusterOptions { flags, ..ClusterOptions::new(nodes)? })
 }
 
-/// Starts the first node again on a small disk that has all it had; none where this machine does not allow it.
-fn on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
+/// Restarts node 0 with its data on a small disk. Returns `None` if this machine cannot mount one.
+fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
     ensure!(cluster.terminate(0).is_ok(), "it does not end");
-    let data = cluster.node(0).data();
+    let data = cluster.node(0).data_directory();
     let aside = data.with_extension("aside");
     std::fs::rename(&data, &aside)?;
     let Some(disk) = SmallDisk::mount(&data, DISK_MIB)? else { return Ok(None) };
@@ -39,7 +40,7 @@ fn on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
 }
 
 #[test]
-fn shards_leave_a_node_whose_disk_is_full_and_come_back_when_it_has_room() {
+fn shards_leave_full_node_and_return() {
     check(options(2), |cluster| {
         let Some(disk) = SmallDisk::mount(&cluster.directory().join("node-3"), DISK_MIB)? else {
             return Ok(());
@@ -51,17 +52,19 @@ fn shards_leave_a_node_whose_disk_is_full_and_come_back_when_it_has_room() {
         let id = cluster.id_of(small)?;
         let owned = |cluster: &Cluster| {
             let shards = cluster.shards(0)?;
-            let of = |at: &dyn Fn(&&shardloom_api::shards::Shard) -> bool| shards.iter().filter(at).count();
+            let count_where = |predicate: &dyn Fn(&&shardloom_api::shards::Shard) -> bool| {
+                shards.iter().filter(predicate).count()
+            };
             Ok::<_, anyhow::Error>((
-                of(&|shard| shard.owner.as_ref() == Some(&id)),
-                of(&|shard| shard.replicas.contains(&id)),
+                count_where(&|shard| shard.owner.as_ref() == Some(&id)),
+                count_where(&|shard| shard.replicas.contains(&id)),
             ))
         };
         ensure!(owned(cluster)?.0 > 0, "the small node owns nothing");
         let nodes = (0..3).map(|index| cluster.url(index, "")).collect();
-        let load = Load::new("counter", nodes, 4, "full");
-        let more = || load.more(50, READY_MAX);
-        let ((), tally) = load.during(|| {
+        let load = CounterLoad::new("counter", nodes, 4, "full");
+        let more = || load.wait_for_calls(50, READY_MAX);
+        let ((), tally) = load.run_during(|| {
             more()?;
             disk.fill()?;
             until("the full node to own nothing", MOVE_MAX, || {
@@ -80,9 +83,9 @@ fn shards_leave_a_node_whose_disk_is_full_and_come_back_when_it_has_room() {
                     Ok(())
                 })?;
             }
-            until("the metric", MOVE_MAX, || metric(cluster, small, "shardloom_disk_full 1"))?;
+            until("the metric", MOVE_MAX, || check_metric(cluster, small, "shardloom_disk_full 1"))?;
             more()?;
-            disk.empty()?;
+            disk.free()?;
             until("the node to own shards again", MOVE_MAX, || {
                 ensure!(owned(cluster)?.0 > 0, "it owns none");
                 Ok(())
@@ -90,7 +93,7 @@ fn shards_leave_a_node_whose_disk_is_full_and_come_back_when_it_has_room() {
             until("the end of the alarm", MOVE_MAX, || {
                 let warnings = cluster.status(0)?.warnings;
                 ensure!(!warnings.iter().any(|text| text.contains("is full")), "{warnings:?}");
-                metric(cluster, small, "shardloom_disk_full 0")
+                check_metric(cluster, small, "shardloom_disk_full 0")
             })?;
             more()
         })?;
@@ -98,36 +101,40 @@ fn shards_leave_a_node_whose_disk_is_full_and_come_back_when_it_has_room() {
             "{} calls, {} of them writes; the slowest took {:?}",
             tally.calls, tally.writes, tally.slowest
         );
-        tally.verdict()?;
-        cluster.node_mut(small).check()?;
+        tally.verify()?;
+        cluster.node_mut(small).check_alive()?;
         cluster.kill(small)
     });
 }
 
 #[test]
-fn where_no_node_has_room_calls_that_write_are_refused_and_others_go_on() {
+fn full_cluster_rejects_only_writes() {
     check(options(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        let Some(disk) = on_small_disk(cluster)? else { return Ok(()) };
+        let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
         let mut total = 0;
         for key in 0..8 {
-            cluster.call(0, "counter", &key.to_string(), "add", b"1")?.good()?;
+            cluster.call(0, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?;
         }
         total += 1;
         disk.fill()?;
-        let refused = until("a call to be refused", MOVE_MAX, || {
+        let rejected = until("a call to be refused", MOVE_MAX, || {
             let reply = cluster.call(0, "counter", "0", "add", b"1")?;
             total += u64::from(reply.status == 200);
             ensure!(reply.status == 507, "it said {}: {}", reply.status, reply.text());
             reply.json::<Value>()
         })?;
-        ensure!(refused["code"] == "disk-full" && refused["executed"] == "no", "{refused}");
+        ensure!(rejected["code"] == "disk-full" && rejected["executed"] == "no", "{rejected}");
         for key in 0..8 {
             let reply = cluster.call(0, "counter", &key.to_string(), "add", b"1")?;
             ensure!(reply.status == 507 && reply.code() == "disk-full", "{}: {}", reply.status, reply.text());
-            let said: u64 =
-                cluster.call(0, "counter", &key.to_string(), "get", b"")?.good()?.text().trim().parse()?;
-            ensure!(said == if key == 0 { total } else { 1 }, "key {key} reads {said}");
+            let count: u64 = cluster
+                .call(0, "counter", &key.to_string(), "get", b"")?
+                .ensure_ok()?
+                .text()
+                .trim()
+                .parse()?;
+            ensure!(count == if key == 0 { total } else { 1 }, "key {key} reads {count}");
         }
         until("the alarm", READY_MAX, || {
             let warnings = cluster.status(0)?.warnings;
@@ -137,25 +144,25 @@ fn where_no_node_has_room_calls_that_write_are_refused_and_others_go_on() {
         let upload =
             cluster.deploy("kv", "kv", &[]).err().context("a component was taken in on a full disk")?;
         ensure!(format!("{upload:#}").contains("disk space"), "{upload:#}");
-        disk.empty()?;
+        disk.free()?;
         until("a call to be carried out again", MOVE_MAX, || {
-            cluster.call(0, "counter", "0", "add", b"1")?.good()
+            cluster.call(0, "counter", "0", "add", b"1")?.ensure_ok()
         })?;
-        let said: u64 = cluster.call(0, "counter", "0", "get", b"")?.good()?.text().trim().parse()?;
-        ensure!(said == total + 1, "the counter reads {said}, after {total} and one more");
-        cluster.node_mut(0).check()?;
+        let count: u64 = cluster.call(0, "counter", "0", "get", b"")?.ensure_ok()?.text().trim().parse()?;
+        ensure!(count == total + 1, "the counter reads {count}, after {total} and one more");
+        cluster.node_mut(0).check_alive()?;
         cluster.kill(0)
     });
 }
 
 #[test]
-fn a_full_disk_is_emptied_by_deleting_what_is_on_it() {
+fn deletes_free_a_full_disk() {
     check(options(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         cluster.deploy("counter", "counter", &[])?;
-        let Some(_disk) = on_small_disk(cluster)? else { return Ok(()) };
-        cluster.call(0, "counter", "small", "add", b"1")?.good()?;
-        // Until there is no room for more.
+        let Some(_disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
+        cluster.call(0, "counter", "small", "add", b"1")?.ensure_ok()?;
+        // Write until the disk is full.
         let value = vec![b'v'; 40 << 10];
         let mut written = 0;
         until("the disk to be full", MOVE_MAX, || {
@@ -164,79 +171,79 @@ fn a_full_disk_is_emptied_by_deleting_what_is_on_it() {
                 if reply.status == 507 {
                     return Ok(());
                 }
-                reply.good()?;
+                reply.ensure_ok()?;
                 written += 1;
             }
         })?;
         ensure!(written > 500, "only {written} values have found room");
         for key in 0..written / 2 {
-            cluster.call(0, "kv", &format!("key {key}"), "delete", b"")?.good()?;
+            cluster.call(0, "kv", &format!("key {key}"), "delete", b"")?.ensure_ok()?;
         }
         let gone = cluster.call(0, "kv", "key 1", "get", b"")?;
         ensure!(gone.status == 404, "a deleted key is there: {}", gone.status);
-        // The rest goes with the name.
-        let said = cluster.cli(&["undeploy", "kv", "--delete-state"])?;
-        println!("{said}");
+        // Undeploying deletes the rest.
+        let output = cluster.cli(&["undeploy", "kv", "--delete-state"])?;
+        println!("{output}");
         until("a call that writes to be carried out again", MOVE_MAX, || {
-            cluster.call(0, "counter", "small", "add", b"1")?.good()
+            cluster.call(0, "counter", "small", "add", b"1")?.ensure_ok()
         })?;
-        let said = cluster.call(0, "counter", "small", "get", b"")?.good()?.text();
-        ensure!(said.trim() == "2", "the counter reads {said}");
-        cluster.node_mut(0).check()?;
+        let output = cluster.call(0, "counter", "small", "get", b"")?.ensure_ok()?.text();
+        ensure!(output.trim() == "2", "the counter reads {output}");
+        cluster.node_mut(0).check_alive()?;
         cluster.kill(0)
     });
 }
 
 #[test]
-fn what_is_deleted_while_something_else_takes_all_room_is_gone_and_the_node_lives() {
+fn deletes_work_on_externally_filled_disk() {
     check(options(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
-        let Some(disk) = on_small_disk(cluster)? else { return Ok(()) };
+        let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
         let keys: Vec<String> = (0..600).map(|key| format!("key {key}")).collect();
         for (number, key) in keys.iter().enumerate() {
             let bytes = if number % 3 == 0 { 1 } else { 20 << 10 };
-            cluster.call(0, "kv", key, "put", &vec![b'v'; bytes])?.good()?;
+            cluster.call(0, "kv", key, "put", &vec![b'v'; bytes])?.ensure_ok()?;
         }
         disk.fill()?;
-        until("the disk to count as full", MOVE_MAX, || metric(cluster, 0, "shardloom_disk_full 1"))?;
+        until("the disk to count as full", MOVE_MAX, || check_metric(cluster, 0, "shardloom_disk_full 1"))?;
         for key in &keys {
-            // As clients do that try again: what is kept for that may be more than what is deleted.
-            let delete = cluster.ask(0, "POST", &call_path("kv", key, "delete"));
-            delete.header("idempotency-key", "once").send()?.good()?;
-            let refused = cluster.call(0, "kv", "more", "put", b"value")?;
-            ensure!(refused.status == 507, "a value was taken on: {}", refused.status);
+            // Use an idempotency key, like a retrying client. The stored reply may be larger than the deleted
+            // value.
+            let delete = cluster.request(0, "POST", &call_path("kv", key, "delete"));
+            delete.header("idempotency-key", "once").send()?.ensure_ok()?;
+            let rejected = cluster.call(0, "kv", "more", "put", b"value")?;
+            ensure!(rejected.status == 507, "a value was taken on: {}", rejected.status);
         }
-        cluster.node_mut(0).check()?;
-        disk.empty()?;
+        cluster.node_mut(0).check_alive()?;
+        disk.free()?;
         until("a call that writes to be carried out again", MOVE_MAX, || {
-            cluster.call(0, "kv", "more", "put", b"value")?.good()
+            cluster.call(0, "kv", "more", "put", b"value")?.ensure_ok()
         })?;
         for key in &keys {
             ensure!(cluster.call(0, "kv", key, "get", b"")?.status == 404, "{key} is there again");
         }
-        cluster.node_mut(0).check()?;
+        cluster.node_mut(0).check_alive()?;
         cluster.kill(0)
     });
 }
 
-/// How often a disk gets full during a start, unless `SHARDLOOM_RUNS` says otherwise.
+/// Number of starts during which the disk fills up. `SHARDLOOM_RUNS` overrides it.
 const STARTS: u64 = 3;
-/// How long a start takes: the disk gets full at some moment of it.
-const START: Duration = Duration::from_millis(1_500);
-/// How long a node may take to give up on a full disk.
-const GIVES_UP: Duration = Duration::from_secs(4);
-/// The exit code of a node whose disk is full.
-const FULL: i32 = 73;
+/// Duration of a start. The disk fills up at some point within it.
+const STARTUP_TIME: Duration = Duration::from_millis(1_500);
+/// Timeout for a node to exit because its disk is full.
+const EXIT_MAX: Duration = Duration::from_secs(4);
+const EXIT_DISK_FULL: i32 = 73;
 
 #[test]
-fn a_disk_that_gets_full_while_a_node_starts_costs_nothing() {
+fn full_disk_during_startup_loses_nothing() {
     check(options(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        let Some(disk) = on_small_disk(cluster)? else { return Ok(()) };
+        let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
         let starts = std::env::var("SHARDLOOM_RUNS").map_or(Ok(STARTS), |runs| runs.parse())?;
         for start in 1..=starts {
             for key in 0..8 {
-                let reply = cluster.call(0, "counter", &key.to_string(), "add", b"1")?.good()?.text();
+                let reply = cluster.call(0, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?.text();
                 ensure!(reply.trim() == start.to_string(), "key {key} reads {reply:?} at start {start}");
             }
             if start % 2 == 0 {
@@ -245,26 +252,28 @@ fn a_disk_that_gets_full_while_a_node_starts_costs_nothing() {
                 cluster.terminate(0)?
             }
             cluster.restart(0)?;
-            let moment = START * start as u32 / starts as u32;
+            let moment = STARTUP_TIME * start as u32 / starts as u32;
             std::thread::sleep(moment);
             disk.fill()?;
-            let ended = cluster.node_mut(0).ended(GIVES_UP).ok();
-            disk.empty()?;
-            if let Some(status) = ended {
+            let exited = cluster.node_mut(0).wait_for_exit(EXIT_MAX).ok();
+            disk.free()?;
+            if let Some(status) = exited {
                 println!("full after {moment:?}: {status}");
-                ensure!(status.code() == Some(FULL), "it ended with {status}");
+                ensure!(status.code() == Some(EXIT_DISK_FULL), "it ended with {status}");
                 cluster.restart(0)?;
             }
             cluster.wait_until_served(READY_MAX)?;
-            until("the disk to count as free", MOVE_MAX, || metric(cluster, 0, "shardloom_disk_full 0"))?;
+            until("the disk to count as free", MOVE_MAX, || {
+                check_metric(cluster, 0, "shardloom_disk_full 0")
+            })?;
         }
         cluster.kill(0)
     });
 }
 
-/// Whether a node's metrics have this line.
-fn metric(cluster: &Cluster, index: usize, line: &str) -> Result<()> {
-    let text = cluster.admin(index, "GET", "/metrics").send()?.good()?.text();
+/// Checks that a node's metrics contain `line`.
+fn check_metric(cluster: &Cluster, index: usize, line: &str) -> Result<()> {
+    let text = cluster.admin(index, "GET", "/metrics").send()?.ensure_ok()?.text();
     ensure!(text.lines().any(|found| found == line), "there is no {line:?}");
     Ok(())
 }

@@ -1,9 +1,9 @@
-//! gRPC: an ordinary client, and a component with an ordinary server, through any node.
+//! A standard gRPC client calls a component with a standard gRPC server, through any node.
 
 use anyhow::{Context, Result, ensure};
 use futures::stream::{self, Stream, TryStreamExt};
 use prost::Message;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, IntoStreamingRequest, Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// The message of `guests/web-grpc/tally.proto`.
+/// The message defined in `guests/web-grpc/tally.proto`.
 #[derive(Clone, PartialEq, Message)]
 struct Amount {
     #[prost(sint64, tag = "1")]
@@ -24,18 +24,23 @@ fn amount(value: i64) -> Amount {
     Amount { value }
 }
 
-/// A client of one service, for one account.
-struct Client {
+/// A client of the `Tally` service for one account.
+struct TallyClient {
     grpc: Grpc<Channel>,
     account: &'static str,
 }
 
-impl Client {
-    /// Asks a node for the service at this host.
-    async fn connect(cluster: &Cluster, node: usize, host: &str, account: &'static str) -> Result<Client> {
+impl TallyClient {
+    /// Connects to `node` for the service at `host`.
+    async fn connect(
+        cluster: &Cluster,
+        node: usize,
+        host: &str,
+        account: &'static str,
+    ) -> Result<TallyClient> {
         let endpoint =
             Endpoint::from_shared(cluster.url(node, ""))?.origin(format!("http://{host}").parse()?);
-        Ok(Client { grpc: Grpc::new(endpoint.connect().await?), account })
+        Ok(TallyClient { grpc: Grpc::new(endpoint.connect().await?), account })
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -87,43 +92,45 @@ impl Client {
 }
 
 #[test]
-fn ordinary_clients_of_grpc_are_answered_through_any_node() {
+fn grpc_works_through_any_node() {
     let key = ["--key-from", "header:x-account"];
-    check(Options::of(3), |cluster| {
+    check(ClusterOptions::new(3), |cluster| {
         cluster.deploy("web-grpc", "tally", &[&key[..], &["--host", "tally.example"]].concat())?;
         cluster.deploy("web-grpc", "live", &[&key[..], &["--host", "live.example", "--stream"]].concat())?;
         Runtime::new()?.block_on(async {
             for (round, host) in ["tally.example", "live.example"].into_iter().enumerate() {
                 let mut total = 0;
                 for node in 0..3 {
-                    let mut client = Client::connect(cluster, node, host, "ada").await?;
+                    let mut client = TallyClient::connect(cluster, node, host, "ada").await?;
                     ensure!(client.add(2).await? == total + 2, "node {node}, {host}");
-                    let refused = client.add(-1).await.err().context("an amount below 0 is refused")?;
-                    ensure!(refused.code() == Code::FailedPrecondition, "{refused:?}");
-                    ensure!(refused.message() == "nothing is taken back", "{refused:?}");
+                    let rejected = client.add(-1).await.err().context("an amount below 0 is refused")?;
+                    ensure!(rejected.code() == Code::FailedPrecondition, "{rejected:?}");
+                    ensure!(rejected.message() == "nothing is taken back", "{rejected:?}");
                     total = client.add_all(&[1, 2, 3]).await?;
                     ensure!(total == 8 * (node as i64 + 1), "{total} through node {node}, {host}, {round}");
                     ensure!(client.count_down(3).await? == [3, 2, 1], "node {node}, {host}");
                 }
             }
             for node in 0..3 {
-                talk(&mut Client::connect(cluster, node, "live.example", "bob").await?).await?;
+                check_bidirectional(&mut TallyClient::connect(cluster, node, "live.example", "bob").await?)
+                    .await?;
             }
             Ok(())
         })
     });
 }
 
-/// Each side hears the other before it goes on.
-async fn talk(client: &mut Client) -> Result<()> {
-    let (say, said) = mpsc::channel(1);
-    let said = stream::unfold(said, |mut said| async { said.recv().await.map(|next| (next, said)) });
-    let mut sums = client.sums(said).await?;
+/// Checks bidirectional streaming: each side waits for the other's message before it continues.
+async fn check_bidirectional(client: &mut TallyClient) -> Result<()> {
+    let (sender, requests) = mpsc::channel(1);
+    let requests =
+        stream::unfold(requests, |mut requests| async { requests.recv().await.map(|next| (next, requests)) });
+    let mut sums = client.sums(requests).await?;
     for (value, sum) in [(1, 1), (2, 3), (3, 6)] {
-        say.send(amount(value)).await?;
+        sender.send(amount(value)).await?;
         ensure!(sums.message().await? == Some(amount(sum)), "after {value}");
     }
-    drop(say);
+    drop(sender);
     ensure!(sums.message().await?.is_none(), "the end of one side ends the other");
     Ok(())
 }

@@ -1,33 +1,34 @@
-//! A node speaks HTTP/2 as h2spec, a suite that others have written, expects it.
+//! HTTP/2 conformance, tested with the third-party suite h2spec.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::capability::Capability;
 use shardloom_harness::cluster::check;
-use shardloom_harness::means::Means;
 
-/// What the suite finds wrong and is not: a client that does not begin with HTTP/2 is answered in HTTP/1.1, which a node speaks at the same port, before its
-/// connection ends. RFC 9113 (3.4) lets a server leave out the GOAWAY there.
-const RIGHT_ALL_THE_SAME: [&str; 1] = ["Sends invalid connection preface"];
+/// Tests that h2spec fails although the node is correct. A node also serves HTTP/1.1 on the same port, so a
+/// client without the HTTP/2 preface gets an HTTP/1.1 response before the connection closes. RFC 9113,
+/// section 3.4, allows omitting the GOAWAY in that case.
+const EXPECTED_FAILURES: [&str; 1] = ["Sends invalid connection preface"];
 
 #[test]
-fn a_node_speaks_http_2_as_others_test_it() {
-    if !Means::offered(&[Means::H2spec]) {
+fn passes_h2spec() {
+    if !Capability::all_available(&[Capability::H2spec]) {
         return;
     }
-    check(Options::of(1), |cluster| {
+    check(ClusterOptions::new(1), |cluster| {
         cluster.deploy("web-faulty", "site", &["--key-from", "path:1"])?;
-        let at = cluster.node(0).addresses.http;
+        let address = cluster.node(0).addresses.http;
         let mut suite = Command::new("h2spec");
-        suite.args(["--strict", "-h", &at.ip().to_string(), "-p", &at.port().to_string()]);
+        suite.args(["--strict", "-h", &address.ip().to_string(), "-p", &address.port().to_string()]);
         let output = suite.args(["-P", "/w/site/seen"]).output().context("h2spec")?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let (_, end) = said.split_once("Failures:").with_context(|| said.clone())?;
-        let wrong: Vec<&str> = end.lines().filter(|line| line.contains('×')).collect();
-        let known = |line: &&&str| !RIGHT_ALL_THE_SAME.iter().any(|right| line.ends_with(right));
-        ensure!(wrong.iter().filter(known).count() == 0, "{end}");
-        ensure!(said.contains("147 tests"), "not all of the suite has run: {end}");
+        let report = String::from_utf8_lossy(&output.stdout).into_owned();
+        let (_, end) = report.split_once("Failures:").with_context(|| report.clone())?;
+        let failures: Vec<&str> = end.lines().filter(|line| line.contains('×')).collect();
+        let is_unexpected = |line: &&&str| !EXPECTED_FAILURES.iter().any(|expected| line.ends_with(expected));
+        ensure!(failures.iter().filter(is_unexpected).count() == 0, "{end}");
+        ensure!(report.contains("147 tests"), "not all of the suite has run: {end}");
         Result::Ok(())
     });
 }

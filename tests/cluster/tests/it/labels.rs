@@ -1,20 +1,20 @@
-//! Labels: a workload asks for them, and shards are owned by nodes that have them.
+//! When a workload requires labels, nodes with those labels own the shards.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
-/// How long shards may take to move.
-const MOVED_MAX: Duration = Duration::from_secs(60);
+/// Timeout for shards to move.
+const MOVE_MAX: Duration = Duration::from_secs(60);
 
-/// Waits until these nodes, and no others, own shards.
+/// Waits until exactly these nodes own shards.
 fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
-    cluster.wait("the owners of all shards", MOVED_MAX, |cluster| {
+    cluster.wait("the owners of all shards", MOVE_MAX, |cluster| {
         let shards = cluster.shards(0)?;
         for shard in &shards {
             let owner = shard.owner.as_deref().context("a shard has no owner")?;
@@ -27,12 +27,12 @@ fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn a_workload_that_asks_for_a_label_has_shards_owned_by_nodes_that_have_it() {
-    check(Options::of(2), |cluster| {
+fn required_label_restricts_owners() {
+    check(ClusterOptions::new(2), |cluster| {
         wait_for_newest_level(cluster)?;
         let wanted = ["--require-label", "disk=nvme"];
-        let refused = cluster.deploy("counter", "counter", &wanted).err().context("nobody has the label")?;
-        ensure!(format!("{refused:#}").contains("no live node has disk=nvme"), "{refused:#}");
+        let rejected = cluster.deploy("counter", "counter", &wanted).err().context("nobody has the label")?;
+        ensure!(format!("{rejected:#}").contains("no live node has disk=nvme"), "{rejected:#}");
         for label in ["disk=nvme", "disk=tape"] {
             let token = cluster.create_token()?;
             let mut flags = cluster.join_flags(&token)?;
@@ -50,18 +50,19 @@ fn a_workload_that_asks_for_a_label_has_shards_owned_by_nodes_that_have_it() {
         wait_for_owners(cluster, &[with_label])?;
         for index in 0..4 {
             for key in 0..8 {
-                cluster.call(index, "counter", &key.to_string(), "add", b"1")?.good()?;
+                cluster.call(index, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?;
             }
         }
         let shards = cluster.shards(0)?;
         ensure!(shards.iter().all(|shard| shard.replicas.len() == 3), "copies are on any node");
-        let told: Value = serde_json::from_str(&cluster.cli(&["why", &moved.to_string(), "--json"])?)?;
-        let history = told["history"].as_array().context("no history")?;
-        let given = |change: &Value| change["reasons"][0]["reason"] == "label-missing";
-        ensure!(history.iter().any(given), "{told:#}");
+        let report: Value = serde_json::from_str(&cluster.cli(&["why", &moved.to_string(), "--json"])?)?;
+        let history = report["history"].as_array().context("no history")?;
+        let is_label_move = |change: &Value| change["reasons"][0]["reason"] == "label-missing";
+        ensure!(history.iter().any(is_label_move), "{report:#}");
         let warnings = cluster.status(0)?.warnings;
-        let says = |text: &String| text.contains("3 node(s) lack required labels") && text.contains(&ids[0]);
-        ensure!(warnings.iter().any(says), "{warnings:?}");
+        let is_label_warning =
+            |text: &String| text.contains("3 node(s) lack required labels") && text.contains(&ids[0]);
+        ensure!(warnings.iter().any(is_label_warning), "{warnings:?}");
         let nodes: Value = serde_json::from_str(&cluster.cli(&["nodes", "--json"])?)?;
         let row = nodes.as_array().and_then(|all| all.iter().find(|node| node["id"] == ids[3].as_str()));
         let lacks = row.context("it is not listed")?["lacks_labels"].to_string();
@@ -69,17 +70,17 @@ fn a_workload_that_asks_for_a_label_has_shards_owned_by_nodes_that_have_it() {
         cluster.wait_until_settled(READY_MAX)?;
         let plan: Value = serde_json::from_str(&cluster.cli(&["plan", "--json"])?)?;
         ensure!(plan["moves"].as_array().is_some_and(Vec::is_empty), "the plan would undo it: {plan:#}");
-        // The one that has it dies: better owners without the label than none.
+        // When the only labelled node dies, unlabelled owners are better than none.
         cluster.kill(2)?;
         cluster.wait_until_served(READY_MAX)?;
         for key in 0..8 {
-            let count = cluster.call(0, "counter", &key.to_string(), "get", b"")?.good()?.text();
+            let count = cluster.call(0, "counter", &key.to_string(), "get", b"")?.ensure_ok()?.text();
             ensure!(count.trim() == "4", "key {key} reads {count}");
         }
-        // What a node is labelled with, it says at each start.
+        // A node declares its labels at each start.
         cluster.node_mut(2).start(&["--label", "disk=nvme"].map(str::to_owned))?;
         wait_for_owners(cluster, &[with_label])?;
-        // A deploy that asks for nothing lets all own again.
+        // After a deploy without required labels, every node can own shards again.
         cluster.deploy("counter", "counter", &[])?;
         wait_for_owners(cluster, &ids.iter().map(String::as_str).collect::<Vec<_>>())
     });

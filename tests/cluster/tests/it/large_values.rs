@@ -1,4 +1,5 @@
-//! Values of megabytes, while the owners of their shards die: each is whole, and the last one that was acknowledged.
+//! Writes multi-megabyte values while their owners are killed. Each read returns the last acknowledged value,
+//! intact.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,45 +7,45 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use shardloom_api::shards::Shard;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
-use shardloom_harness::http::{Http, call_path};
+use shardloom_harness::http::{HttpClient, call_path};
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
-/// Clients, each with a key of its own.
+/// Number of clients, each with its own key.
 const CLIENTS: usize = 6;
-/// Bytes of the values, one after the other: in one piece, and in up to 62 parts.
+/// Value sizes, used in rotation. They range from a single part to 62 parts.
 const BYTES: [usize; 5] = [3_000_000, 100, 49_153, 1_048_576, 49_152];
-/// How long things may take on a machine that does much else.
-const SOON: Duration = Duration::from_secs(120);
+/// Timeout for any step on a loaded machine.
+const WAIT_MAX: Duration = Duration::from_secs(120);
 /// The default deadline of a call.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
-/// Bytes that a shard may keep when all of its values are gone: replies, and what each workload has.
+/// Bytes that a shard may retain after all values are deleted: stored replies and per-workload metadata.
 const LEFT_BYTES_MAX: u64 = 2_000;
 
-/// What a client knows of its key.
+/// A client's model of its key.
 struct Register<'a> {
-    http: Http,
+    http: HttpClient,
     nodes: &'a [String],
     key: String,
     /// The writes that may be the latest: several if some have an unknown outcome.
     last: Vec<usize>,
-    turn: usize,
+    next_node: usize,
 }
 
-/// The value of a write.
+/// Returns the value of write `number`.
 fn value(number: usize) -> Vec<u8> {
     vec![number as u8; BYTES[number % BYTES.len()]]
 }
 
 impl Register<'_> {
-    /// A call through the next node: what it says, or whether it may have been carried out.
+    /// Sends a call through the next node. The error is true if the call may have executed.
     fn call(&mut self, method: &str, body: Vec<u8>) -> Result<Vec<u8>, bool> {
-        self.turn += 1;
-        let node = &self.nodes[self.turn % self.nodes.len()];
-        let ask = self.http.ask("POST", format!("{node}{}", call_path("w", &self.key, method)));
-        match ask.body(body).within(SOON).send() {
+        self.next_node += 1;
+        let node = &self.nodes[self.next_node % self.nodes.len()];
+        let request = self.http.request("POST", format!("{node}{}", call_path("w", &self.key, method)));
+        match request.body(body).timeout(WAIT_MAX).send() {
             Ok(reply) if reply.status == 200 => Ok(reply.body.to_vec()),
             Ok(reply) => Err(reply.text().contains("\"unknown\"")),
             Err(error) => {
@@ -68,14 +69,14 @@ impl Register<'_> {
     fn read(&mut self) -> Result<()> {
         let Ok(found) = self.call("get", Vec::new()) else { return Ok(()) };
         let last = self.last.iter().copied().find(|number| value(*number) == found);
-        let shown = (found.len(), found.first());
+        let summary = (found.len(), found.first());
         let last =
-            last.with_context(|| format!("{}: {shown:?}, and not one of {:?}", self.key, self.last))?;
+            last.with_context(|| format!("{}: {summary:?}, and not one of {:?}", self.key, self.last))?;
         self.last = vec![last];
         Ok(())
     }
 
-    /// Writes and reads until it is told to end, values of each length at least.
+    /// Writes and reads until `done` is set and every size has been written.
     fn run(mut self, done: &AtomicBool) -> Result<()> {
         self.write(0);
         for number in 1.. {
@@ -89,8 +90,8 @@ impl Register<'_> {
     }
 }
 
-/// Bytes that the fullest shard keeps.
-fn most_bytes(cluster: &Cluster) -> Result<u64> {
+/// Returns the state size of the largest shard, in bytes.
+fn largest_shard_bytes(cluster: &Cluster) -> Result<u64> {
     let shards: Vec<Shard> = serde_json::from_str(&cluster.cli(&["shards", "--busiest", "--json"])?)?;
     let loads = shards.into_iter().filter_map(|shard| shard.load);
     ensure!(loads.clone().all(|load| load.load_told), "not all owners tell how much they keep");
@@ -98,8 +99,8 @@ fn most_bytes(cluster: &Cluster) -> Result<u64> {
 }
 
 #[test]
-fn large_values_are_whole_and_leave_nothing_whichever_nodes_die() {
-    check(Options::of(3).map(|options| Options { shards: 8, ..options }), |cluster| {
+fn large_values_survive_crashes_without_leaks() {
+    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("kv", "w", &["--state-scope", "object"])?;
         let nodes: Vec<String> = (0..cluster.size()).map(|node| cluster.url(node, "")).collect();
@@ -108,32 +109,33 @@ fn large_values_are_whole_and_leave_nothing_whichever_nodes_die() {
         thread::scope(|scope| {
             let clients: Vec<_> = (0..CLIENTS)
                 .map(|client| {
-                    let (http, nodes) = (Http::with_connections(1), &nodes[..]);
-                    let register = Register { http, nodes, key: key(client), last: Vec::new(), turn: client };
+                    let (http, nodes) = (HttpClient::with_connections(1), &nodes[..]);
+                    let register =
+                        Register { http, nodes, key: key(client), last: Vec::new(), next_node: client };
                     scope.spawn(|| register.run(&done))
                 })
                 .collect();
-            let acted = (0..cluster.size()).try_for_each(|victim| {
+            let result = (0..cluster.size()).try_for_each(|victim| {
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
-                cluster.wait_until_served(SOON)
+                cluster.wait_until_served(WAIT_MAX)
             });
             done.store(true, Ordering::Relaxed);
             for client in clients {
                 client.join().map_err(|_| anyhow!("a client panicked"))??;
             }
-            acted
+            result
         })?;
-        cluster.wait("the size of the values to be told", SOON, |cluster| {
-            let most = most_bytes(cluster)?;
+        cluster.wait("the size of the values to be told", WAIT_MAX, |cluster| {
+            let most = largest_shard_bytes(cluster)?;
             ensure!(most > LEFT_BYTES_MAX, "{most} bytes");
             Ok(())
         })?;
-        cluster.wait("the values and their parts to go", SOON, |cluster| {
+        cluster.wait("the values and their parts to go", WAIT_MAX, |cluster| {
             for client in 0..CLIENTS {
-                cluster.call(0, "w", &key(client), "delete", b"")?.good()?;
+                cluster.call(0, "w", &key(client), "delete", b"")?.ensure_ok()?;
             }
-            let left = most_bytes(cluster)?;
+            let left = largest_shard_bytes(cluster)?;
             ensure!(left <= LEFT_BYTES_MAX, "{left} bytes are left on a shard");
             Ok(())
         })

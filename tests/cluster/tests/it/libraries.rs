@@ -1,7 +1,7 @@
-//! The three client libraries ask and follow an object while its nodes are killed.
+//! The three client libraries query and subscribe to an object while its nodes are killed.
 //!
-//! Each runs as a program that prints a line of JSON for each update: the example `follow` of the Rust library,
-//! and its two likes in `libraries/`.
+//! Each runs as a program that prints one JSON line per update: the Rust client's `follow` example, and its
+//! two equivalents in `libraries/`.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -12,66 +12,74 @@ use std::thread;
 use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 use shardloom_harness::http::call_path;
-use shardloom_harness::wait::Hopeless;
-use shardloom_harness::{Http, Options, Reply, artefacts, until};
+use shardloom_harness::wait::FatalError;
+use shardloom_harness::{ClusterOptions, HttpClient, Reply, artefacts, until};
 
 const NODES: usize = 3;
-/// Calls that publish around one kill: fewer than the 64 whose events are kept.
+/// Publishing calls made around each kill. Fewer than 64, the number of calls whose events are retained.
 const CALLS: usize = 20;
 
 #[test]
-fn each_library_has_each_event_once_while_its_node_and_the_owner_are_killed() {
-    check(Options::of(NODES), |cluster| {
+fn clients_receive_events_once_despite_crashes() {
+    check(ClusterOptions::new(NODES), |cluster| {
         cluster.deploy("live", "live", &["--state-scope", "object", "--callers", "token"])?;
         let first_owner = owner(cluster)?;
         let other = (first_owner + 1) % NODES;
-        let mut away = followers(cluster, other)?;
-        let mut near = followers(cluster, first_owner)?;
-        wait_for(&mut away, 0)?;
-        wait_for(&mut near, 0)?;
+        let mut via_other = start_subscribers(cluster, other)?;
+        let mut via_owner = start_subscribers(cluster, first_owner)?;
+        wait_for(&mut via_other, 0)?;
+        wait_for(&mut via_owner, 0)?;
 
         let count = kill_while_adding(cluster, other)?;
-        wait_for(&mut away, count)?;
-        for follower in &away {
-            ensure!(follower.said()?.contains("break: "), "{} has had no break", follower.name);
-            ensure!(follower.seen()?.states == 1, "{} has not gone on behind its last event", follower.name);
+        wait_for(&mut via_other, count)?;
+        for subscriber in &via_other {
+            ensure!(subscriber.stderr()?.contains("break: "), "{} has had no break", subscriber.name);
+            ensure!(
+                subscriber.received()?.states == 1,
+                "{} has not gone on behind its last event",
+                subscriber.name
+            );
         }
         cluster.restart(other)?;
         cluster.wait_until_settled(READY_MAX)?;
 
-        let mut all: Vec<Follower> = away.into_iter().chain(near).collect();
+        let mut all: Vec<Subscriber> = via_other.into_iter().chain(via_owner).collect();
         let count = kill_while_adding(cluster, owner(cluster)?)?;
         wait_for(&mut all, count)?;
 
-        // Hints may be missing, so they are told until all have one.
+        // Ephemeral events may be lost, so send them until every subscriber has one.
         until("a hint for each", READY_MAX, || {
             call(cluster, "hint", "typing süß: 蟹")?;
-            for follower in &all {
-                let hint = follower.seen()?.hint;
-                ensure!(hint.as_deref() == Some("süß: 蟹"), "{} has {hint:?}", follower.name);
+            for subscriber in &all {
+                let hint = subscriber.received()?.hint;
+                ensure!(hint.as_deref() == Some("süß: 蟹"), "{} has {hint:?}", subscriber.name);
             }
             Ok(())
         })?;
 
         cluster.cli(&["undeploy", "live"])?;
-        for follower in &mut all {
-            until("the feed to be refused", READY_MAX, || follower.child.try_wait()?.context("it runs"))?;
-            let said = follower.said()?;
-            let mut last_words = said.lines().filter(|line| !line.starts_with("break: "));
-            ensure!(last_words.any(|line| line.contains("unknown-workload")), "{}: {said}", follower.name);
-            ensure!(follower.seen()?.count == Some(count), "{} has another count", follower.name);
+        for subscriber in &mut all {
+            until("the feed to be refused", READY_MAX, || subscriber.child.try_wait()?.context("it runs"))?;
+            let stderr = subscriber.stderr()?;
+            let mut error_lines = stderr.lines().filter(|line| !line.starts_with("break: "));
+            ensure!(
+                error_lines.any(|line| line.contains("unknown-workload")),
+                "{}: {stderr}",
+                subscriber.name
+            );
+            ensure!(subscriber.received()?.count == Some(count), "{} has another count", subscriber.name);
         }
         Ok(())
     });
 }
 
-/// Kills a node in the middle of calls that publish, and gives the count after them.
+/// Kills a node during publishing calls, and returns the count afterwards.
 fn kill_while_adding(cluster: &mut Cluster, victim: usize) -> Result<u64> {
     let url = cluster.url((victim + 1) % NODES, &call_path("live", "room", "add"));
     let token = cluster.token().to_owned();
-    let http = Http::new();
-    // Whether a call counts does not matter: followers are held against the count.
-    let add = || (0..CALLS / 2).for_each(|_| drop(http.ask("POST", url.clone()).token(&token).send()));
+    let http = HttpClient::new();
+    // Failed calls do not matter, since subscribers are checked against the final count.
+    let add = || (0..CALLS / 2).for_each(|_| drop(http.request("POST", url.clone()).token(&token).send()));
     add();
     thread::scope(|threads| {
         threads.spawn(add);
@@ -82,46 +90,47 @@ fn kill_while_adding(cluster: &mut Cluster, victim: usize) -> Result<u64> {
 
 fn call(cluster: &Cluster, method: &str, body: &str) -> Result<Reply> {
     let path = call_path("live", "room", method);
-    cluster.admin(cluster.any()?, "POST", &path).body(body.as_bytes()).send()?.good()
+    cluster.admin(cluster.first_running()?, "POST", &path).body(body.as_bytes()).send()?.ensure_ok()
 }
 
 fn owner(cluster: &Cluster) -> Result<usize> {
-    cluster.index_of(&call(cluster, "get", "")?.stamp().context("the reply names no node")?.node)
+    cluster.index_of(&call(cluster, "get", "")?.owner_stamp().context("the reply names no node")?.node)
 }
 
-fn wait_for(followers: &mut [Follower], count: u64) -> Result<()> {
-    for follower in followers {
-        until(&format!("{} to be at {count}", follower.name), READY_MAX, || {
-            if let Some(status) = follower.child.try_wait()? {
-                bail!(Hopeless(format!("it has ended with {status}: {}", follower.said()?)));
+fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {
+    for subscriber in subscribers {
+        until(&format!("{} to be at {count}", subscriber.name), READY_MAX, || {
+            if let Some(status) = subscriber.child.try_wait()? {
+                bail!(FatalError(format!("it has ended with {status}: {}", subscriber.stderr()?)));
             }
-            let seen = follower.seen()?.count;
-            ensure!(seen == Some(count), "it is at {seen:?}: {}", follower.said()?);
+            let received = subscriber.received()?.count;
+            ensure!(received == Some(count), "it is at {received:?}: {}", subscriber.stderr()?);
             Ok(())
         })?;
     }
     Ok(())
 }
 
-/// A follower in each language that the machine has. Each knows all nodes, and its feed begins at this one.
-fn followers(cluster: &Cluster, first: usize) -> Result<Vec<Follower>> {
+/// Starts a subscriber in each installed language. Each knows all nodes, and connects to `first` initially.
+fn start_subscribers(cluster: &Cluster, first: usize) -> Result<Vec<Subscriber>> {
     let scripts = artefacts::workspace().join("tests/cluster/tests/it/libraries");
-    let mut all = vec![Follower::start(cluster, "rust", Command::new(example()?), first)?];
+    let mut all = vec![Subscriber::start(cluster, "rust", Command::new(example()?), first)?];
     for (program, script) in [("node", "follow.mjs"), ("python3", "follow.py")] {
         if Command::new(program).arg("--version").output().is_err() {
-            // Straight to the stream: the test runner would keep the words of a test that passes to itself.
+            // Write to stderr directly, because the test runner captures the output of passing tests.
             let _ = writeln!(std::io::stderr(), "skipped: {program} is not here");
             continue;
         }
         let mut command = Command::new(program);
         command.arg(scripts.join(script)).env("PYTHONDONTWRITEBYTECODE", "1");
         command.env("PYTHONPATH", artefacts::workspace().join("sdk/client-python"));
-        all.push(Follower::start(cluster, program, command, first)?);
+        all.push(Subscriber::start(cluster, program, command, first)?);
     }
     Ok(all)
 }
 
-/// The Rust library's example. Whoever names the binary has built the workspace's tests, and the example with them.
+/// Returns the path of the Rust client's example, building it if needed. If `SHARDLOOM_BIN` is set, it was
+/// built with the workspace's tests.
 fn example() -> Result<PathBuf> {
     let directory = artefacts::profile_directory()?;
     let example = directory.join("examples/follow");
@@ -135,64 +144,64 @@ fn example() -> Result<PathBuf> {
     Ok(example)
 }
 
-/// A program that follows, until it is dropped.
-struct Follower {
+/// A subscriber process, which is killed on drop.
+struct Subscriber {
     name: String,
     child: Child,
     updates: PathBuf,
     errors: PathBuf,
 }
 
-/// What a follower has been told so far.
+/// A summary of the updates that a subscriber has received.
 #[derive(Default)]
-struct Seen {
+struct ReceivedUpdates {
     count: Option<u64>,
     states: usize,
     hint: Option<String>,
 }
 
-impl Follower {
-    fn start(cluster: &Cluster, language: &str, mut command: Command, first: usize) -> Result<Follower> {
+impl Subscriber {
+    fn start(cluster: &Cluster, language: &str, mut command: Command, first: usize) -> Result<Subscriber> {
         let name = format!("{language}-from-{first}");
         let [updates, errors] = ["out", "err"].map(|end| cluster.directory().join(format!("{name}.{end}")));
         let servers: Vec<String> = (0..NODES).map(|next| cluster.url((first + next) % NODES, "")).collect();
         command.args(["live", "room", "view"]);
         command.env("SHARDLOOM_SERVER", servers.join(",")).env("SHARDLOOM_TOKEN", cluster.token());
         let child = command.stdout(File::create(&updates)?).stderr(File::create(&errors)?).spawn()?;
-        Ok(Follower { name, child, updates, errors })
+        Ok(Subscriber { name, child, updates, errors })
     }
 
-    fn said(&self) -> Result<String> {
+    fn stderr(&self) -> Result<String> {
         Ok(fs::read_to_string(&self.errors)?)
     }
 
-    /// Reads its lines. Each event has to be the next one, and no state may go back.
-    fn seen(&self) -> Result<Seen> {
+    /// Parses the subscriber's output. Events must be consecutive, and the state must never go backwards.
+    fn received(&self) -> Result<ReceivedUpdates> {
         let text = fs::read_to_string(&self.updates)?;
-        let mut seen = Seen::default();
+        let mut received = ReceivedUpdates::default();
         for (number, line) in text.split_inclusive('\n').filter(|line| line.ends_with('\n')).enumerate() {
             let (kind, topic, data, id): (String, Option<String>, String, Option<String>) =
                 serde_json::from_str(line)?;
             let count = data.parse().ok();
             match (number, kind.as_str(), topic.as_deref(), id) {
                 (0, "answer", None, None) if count == Some(0) => {}
-                (1.., "state", Some("state"), Some(_)) if count >= seen.count.or(Some(0)) => {
-                    (seen.count, seen.states) = (count, seen.states + 1);
+                (1.., "state", Some("state"), Some(_)) if count >= received.count.or(Some(0)) => {
+                    (received.count, received.states) = (count, received.states + 1);
                 }
-                (2.., "event", Some("added"), Some(_)) if count == seen.count.map(|last| last + 1) => {
-                    seen.count = count;
+                (2.., "event", Some("added"), Some(_)) if count == received.count.map(|last| last + 1) => {
+                    received.count = count;
                 }
-                (2.., "hint", Some("typing"), None) => seen.hint = Some(data),
-                _ => bail!(Hopeless(format!("{} has a wrong line {number}:\n{text}", self.name))),
+                (2.., "hint", Some("typing"), None) => received.hint = Some(data),
+                _ => bail!(FatalError(format!("{} has a wrong line {number}:\n{text}", self.name))),
             }
         }
-        Ok(seen)
+        Ok(received)
     }
 }
 
-impl Drop for Follower {
+impl Drop for Subscriber {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

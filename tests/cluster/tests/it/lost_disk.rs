@@ -1,4 +1,5 @@
-//! A node's disk is lost, in part or but for its identity: it comes back by itself, with everything made anew from the others.
+//! A node loses part of its data, or all but its identity. It recovers automatically by rebuilding from the
+//! other nodes.
 
 use std::fs;
 use std::path::Path;
@@ -7,97 +8,100 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use shardloom_api::nodes::NodeRole;
 use shardloom_api::shards::ShardState;
-use shardloom_harness::Options;
-use shardloom_harness::cluster::{Cluster, END_MAX, READY_MAX, check};
-use shardloom_harness::load::Load;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, EXIT_MAX, READY_MAX, check};
+use shardloom_harness::load::CounterLoad;
 use shardloom_harness::wait::until;
 
-/// How long a node may take to have everything again, on a machine that does much else.
+/// Timeout for a node to rebuild on a loaded machine.
 const REBUILD_MAX: Duration = Duration::from_secs(90);
-/// What a node must keep to be itself: who it is, and whom it knows.
+/// The file that holds a node's identity and its known peers.
 const IDENTITY: &str = "gossip.db";
 
 #[test]
-fn a_follower_that_keeps_its_identity_alone_comes_back_under_load() {
-    check(Options::of(3), |cluster| {
+fn wiped_follower_rebuilds_under_load() {
+    check(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
-        rebuilt(cluster, victim, Lost::Log, lose_all_but_identity)
+        check_rebuild(cluster, victim, LostData::Log, lose_all_but_identity)
     });
 }
 
 #[test]
-fn a_leader_that_keeps_its_identity_alone_comes_back_under_load() {
-    check(Options::of(3), |cluster| {
+fn wiped_leader_rebuilds_under_load() {
+    check(ClusterOptions::new(3), |cluster| {
         let victim = cluster.leader()?;
-        rebuilt(cluster, victim, Lost::Log, lose_all_but_identity)
+        check_rebuild(cluster, victim, LostData::Log, lose_all_but_identity)
     });
 }
 
 #[test]
-fn a_database_of_states_that_is_gone_is_made_anew() {
-    check(Options::of(3), |cluster| {
+fn missing_state_database_is_rebuilt() {
+    check(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
-        rebuilt(cluster, victim, Lost::States, |data| Ok(fs::remove_dir_all(data.join("state.db"))?))
+        check_rebuild(cluster, victim, LostData::States, |data| {
+            Ok(fs::remove_dir_all(data.join("state.db"))?)
+        })
     });
 }
 
 #[test]
-fn a_log_that_is_damaged_before_its_end_is_put_aside_and_made_anew() {
-    check(Options::of(3), |cluster| {
+fn corrupt_log_is_renamed_and_rebuilt() {
+    check(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
-        rebuilt(cluster, victim, Lost::Log, damage_log)?;
-        let aside = cluster.node(victim).data().join("wal.damaged-1");
+        check_rebuild(cluster, victim, LostData::Log, damage_log)?;
+        let aside = cluster.node(victim).data_directory().join("wal.damaged-1");
         ensure!(aside.is_dir(), "{} is not there", aside.display());
         Ok(())
     });
 }
 
 #[test]
-fn the_only_voter_without_its_log_refuses_to_start_and_says_why() {
-    check(Options::of(2), |cluster| {
+fn sole_voter_without_log_exits() {
+    check(ClusterOptions::new(2), |cluster| {
         let voter = cluster.leader()?;
         cluster.kill(voter)?;
-        lose_all_but_identity(&cluster.node(voter).data())?;
+        lose_all_but_identity(&cluster.node(voter).data_directory())?;
         cluster.restart(voter)?;
-        let status = cluster.node_mut(voter).ended(END_MAX)?;
-        let said = cluster.node(voter).log_tail();
-        ensure!(status.code() == Some(65), "it ended with {status}:\n{said}");
-        ensure!(said.contains("the only voter") && said.contains("put it back"), "it says:\n{said}");
+        let status = cluster.node_mut(voter).wait_for_exit(EXIT_MAX)?;
+        let log = cluster.node(voter).log_tail();
+        ensure!(status.code() == Some(65), "it ended with {status}:\n{log}");
+        ensure!(log.contains("the only voter") && log.contains("put it back"), "it says:\n{log}");
         Ok(())
     });
 }
 
-/// What is lost.
+/// The data that a node loses.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Lost {
-    /// With it all that the node has acknowledged: its replicas begin anew.
+enum LostData {
+    /// The log, and with it every write that the node acknowledged. Its replicas start from scratch.
     Log,
-    /// What it has acknowledged counts as before, and its replicas need a snapshot.
+    /// The state database. The node's acknowledgements remain valid, and its replicas need a snapshot.
     States,
 }
 
-/// A node loses something while calls are made through the others: none fails, and afterwards its word counts as it did before.
-fn rebuilt(
+/// Makes a node lose data while clients call the others. Checks that no call fails, and that the node counts
+/// towards quorums again afterwards.
+fn check_rebuild(
     cluster: &mut Cluster,
     victim: usize,
-    lost: Lost,
+    lost: LostData,
     lose: impl FnOnce(&Path) -> Result<()>,
 ) -> Result<()> {
     cluster.deploy("counter", "counter", &[])?;
     let others: Vec<usize> = (0..3).filter(|index| *index != victim).collect();
     let nodes = others.iter().map(|index| cluster.url(*index, "")).collect();
-    let load = Load::new("counter", nodes, 4, "rebuilt");
-    let more = || load.more(50, REBUILD_MAX);
-    let ((), tally) = load.during(|| {
+    let load = CounterLoad::new("counter", nodes, 4, "rebuilt");
+    let more = || load.wait_for_calls(50, REBUILD_MAX);
+    let ((), tally) = load.run_during(|| {
         more()?;
-        // Before the first flush the logs alone hold everything, and a database that is gone is no loss.
+        // Before the first flush, the logs hold everything, so deleting the database would lose nothing.
         until("a flush", REBUILD_MAX, || {
-            let metrics = cluster.admin(victim, "GET", "/metrics").send()?.good()?.text();
+            let metrics = cluster.admin(victim, "GET", "/metrics").send()?.ensure_ok()?.text();
             ensure!(!metrics.contains("shardloom_state_flushes_total 0"), "there was none");
             Ok(())
         })?;
         cluster.kill(victim)?;
-        lose(&cluster.node(victim).data())?;
+        lose(&cluster.node(victim).data_directory())?;
         more()?;
         cluster.wait_until_served(REBUILD_MAX)?;
         let before: Vec<u64> = cluster.shards(others[0])?.iter().map(|shard| shard.epoch).collect();
@@ -106,7 +110,7 @@ fn rebuilt(
         until("new replicas of all shards", REBUILD_MAX, || {
             let shards = cluster.shards(others[0])?;
             let old = shards.iter().zip(&before).filter(|(shard, before)| shard.epoch <= **before).count();
-            ensure!(old == 0 || lost == Lost::States, "{old} shards are as they were");
+            ensure!(old == 0 || lost == LostData::States, "{old} shards are as they were");
             ensure!(shards.iter().all(|shard| shard.state == ShardState::Served), "not all are served");
             Ok(())
         })?;
@@ -119,11 +123,12 @@ fn rebuilt(
         more()
     })?;
     println!("{} calls, {} of them writes; the slowest took {:?}", tally.calls, tally.writes, tally.slowest);
-    tally.verdict()?;
-    // Without one of the others, all that counts rests on what was made anew: the votes, the components, and every acknowledged write.
+    tally.verify()?;
+    // With another node down, the cluster depends on the rebuilt node's vote, components and acknowledged
+    // writes.
     let read = |cluster: &Cluster, key: &str| -> Result<u64> {
-        let said = cluster.call(victim, "counter", key, "get", b"")?.good()?.text();
-        said.trim().parse().with_context(|| format!("{key} reads {said:?}"))
+        let output = cluster.call(victim, "counter", key, "get", b"")?.ensure_ok()?.text();
+        output.trim().parse().with_context(|| format!("{key} reads {output:?}"))
     };
     let keys: Vec<String> =
         (0..4).flat_map(|client| (0..8).map(move |key| format!("rebuilt-{client}-{key}"))).collect();
@@ -140,7 +145,7 @@ fn rebuilt(
         let now = read(cluster, key)?;
         ensure!(now == value, "{key} reads {now}, it was {value}");
     }
-    cluster.call(victim, "counter", &keys[0], "add", b"1")?.good()?;
+    cluster.call(victim, "counter", &keys[0], "add", b"1")?.ensure_ok()?;
     Ok(())
 }
 
@@ -155,7 +160,8 @@ fn lose_all_but_identity(data: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Turns a byte over in the first batch of the oldest segment: what follows it shows that it is no torn tail.
+/// Corrupts a byte in the first batch of the oldest segment. The data after it shows that this is not a torn
+/// tail.
 fn damage_log(data: &Path) -> Result<()> {
     let wal = data.join("wal");
     let mut segments: Vec<_> = fs::read_dir(&wal)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;

@@ -1,14 +1,16 @@
-//! README.md and the pages of `docs/`: their commands are run in order, each page on a cluster of its own.
+//! Runs the commands in README.md and in the pages of `docs/` in order, with a separate cluster for each
+//! page.
 //!
-//! | fence | what becomes of its commands |
+//! | fence | handling of its commands |
 //! |---|---|
-//! | `console` | they are run, and print what stands below them; `...` there is any text |
-//! | `sh` | they are run, and succeed; but for `cargo`, which takes minutes |
-//! | `sh elsewhere` | they need another machine, a compiler or a service manager: `shardloom` only has to know their flags |
+//! | `console` | run; must print the output below them, where `...` matches any text |
+//! | `sh` | run; must succeed. `cargo` is skipped because it takes minutes |
+//! | `sh elsewhere` | not run (they need another machine, a compiler or a service manager); `shardloom` must accept their flags |
 //! | `ini` | the same, for `ExecStart=` |
 //!
-//! A page whose first command starts no node is given a cluster by `shardloom dev`. Servers and `--follow` run until
-//! the end of their page. All ports of a page are shifted by one number, so that pages are run side by side.
+//! If a page's first command does not start a node, the test starts `shardloom dev`. Servers and `--follow`
+//! commands run until the end of the page. All ports of a page are shifted by one offset, so that pages can
+//! run in parallel.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -22,46 +24,46 @@ use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::process::clean_environment;
 use shardloom_harness::{artefacts, until, wait};
 
-/// How long a server may take until it serves, on a machine that does much else.
+/// Timeout for a server to become ready on a loaded machine.
 const READY_MAX: Duration = Duration::from_secs(120);
-/// How long a process may take to end when told to.
-const END_MAX: Duration = Duration::from_secs(30);
-/// How long messages and timers may take until what they do is seen.
-const SEEN_MAX: Duration = Duration::from_secs(30);
-/// How the command line begins to say what went wrong.
-const ERROR: &str = "shardloom: ";
-/// What a node says at its end that a page has removed.
+/// Timeout for a process to exit after a signal.
+const EXIT_MAX: Duration = Duration::from_secs(30);
+/// Timeout for the effects of messages and timers to become visible.
+const VISIBLE_MAX: Duration = Duration::from_secs(30);
+/// The prefix of CLI error messages.
+const ERROR_PREFIX: &str = "shardloom: ";
+/// The exit message of a node that a page has removed.
 const REMOVED: &str = "was removed from the cluster";
-/// What stands before a port, in commands and in what they print.
-const BEFORE_PORTS: [&str; 2] = ["127.0.0.1:", "--http-port "];
+/// The prefixes of port numbers, in commands and in their output.
+const PORT_PREFIXES: [&str; 2] = ["127.0.0.1:", "--http-port "];
 /// The first port that the pages use.
 const PAGES_PORT: u16 = 7080;
-/// Where its reader has them, below those that the system gives to clients.
+/// The range that ports are shifted into, below the ephemeral range.
 const PORTS: Range<u16> = 10_000..12_000;
-/// How many ports a page has for itself.
-const PORTS_OF_ONE: usize = 50;
-/// One of them that no node uses.
+/// Number of ports reserved for each page.
+const PORTS_PER_PAGE: usize = 50;
+/// Offset of a port that no node uses. Binding it reserves the page's range.
 const RESERVE_PORT: u16 = 9;
-/// Fewer shards than by default, which a debug build makes slowly.
+/// Fewer shards than the default, because a debug build creates them slowly.
 const SHARDS: &str = "--shards 64";
 
-/// What a page says of a command.
+/// The expected result of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Expected {
-    /// It succeeds.
+enum ExpectedResult {
+    /// The command succeeds.
     Success,
-    /// It prints this, or fails with it.
+    /// The command prints this, or fails with it.
     Output(String),
-    /// It is not run here.
+    /// The command is not run.
     Elsewhere,
 }
 
 /// One command of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Step {
+struct PageStep {
     line: usize,
     text: String,
-    expected: Expected,
+    expected: ExpectedResult,
 }
 
 #[test]
@@ -130,19 +132,19 @@ fn performance_runs() -> Result<()> {
 }
 
 #[test]
-fn pages_without_a_test_of_their_own_run() -> Result<()> {
+fn remaining_pages_run() -> Result<()> {
     let named = |page: &String| include_str!("manual.rs").contains(&format!("follow(\"{page}\")"));
     pages()?.iter().filter(|page| !named(page)).try_for_each(|page| follow(page))
 }
 
 #[test]
-fn every_limit_and_timing_of_a_node_is_in_the_manual() -> Result<()> {
+fn documents_every_limit_and_timing() -> Result<()> {
     let page = read("docs/reference/settings.md")?;
     for section in ["limits", "timings"] {
         let misspelt = ["node", "--data", "none", "--set", &format!("{section}.none=1")];
-        let refused = Command::new(artefacts::binary()?).args(misspelt).output()?;
-        // It lists those that there are.
-        let names = String::from_utf8_lossy(&refused.stderr);
+        let rejected = Command::new(artefacts::binary()?).args(misspelt).output()?;
+        // The error lists the valid names.
+        let names = String::from_utf8_lossy(&rejected.stderr);
         let missing =
             names.split('`').find(|name| name.contains('_') && !page.contains(&format!("`{name}`")));
         ensure!(names.contains("_max") && missing.is_none(), "{section}: no row for {missing:?} of {names}");
@@ -150,7 +152,7 @@ fn every_limit_and_timing_of_a_node_is_in_the_manual() -> Result<()> {
     Ok(())
 }
 
-/// README.md and all pages, also those in folders.
+/// Returns README.md and all pages under `docs/`, recursively.
 fn pages() -> Result<Vec<String>> {
     let mut pages = vec!["README.md".to_owned()];
     let mut folders = vec!["docs".to_owned()];
@@ -172,41 +174,41 @@ fn read(page: &str) -> Result<String> {
     fs::read_to_string(artefacts::workspace().join(page)).with_context(|| page.to_owned())
 }
 
-/// Does what a page says, from its first command to its last.
+/// Runs all commands of a page.
 fn follow(page: &str) -> Result<()> {
-    let (elsewhere, here): (Vec<Step>, Vec<Step>) =
-        steps(&read(page)?)?.into_iter().partition(|step| step.expected == Expected::Elsewhere);
+    let (elsewhere, here): (Vec<PageStep>, Vec<PageStep>) =
+        parse_steps(&read(page)?)?.into_iter().partition(|step| step.expected == ExpectedResult::Elsewhere);
     for step in elsewhere {
-        parse(&step.text).with_context(|| format!("{page}:{}", step.line))?;
+        check_flags(&step.text).with_context(|| format!("{page}:{}", step.line))?;
     }
     let Some(first) = here.first() else { return Ok(()) };
-    let mut reader = Reader::new()?;
+    let mut session = PageSession::new()?;
     if !is_server(&first.text) {
-        reader.take(&Step { text: "shardloom dev".to_owned(), ..first.clone() })?;
+        session.run_step(&PageStep { text: "shardloom dev".to_owned(), ..first.clone() })?;
     }
     for step in &here {
-        // What timers and messages do is seen soon.
-        let within = if only_asks(&step.text) { SEEN_MAX } else { Duration::ZERO };
-        let done = until("what the page says", within, || reader.take(step));
-        done.with_context(|| format!("{page}:{}: {}\n{}", step.line, step.text, reader.logs()))?;
+        // Retry read-only commands, since timers and messages take effect asynchronously.
+        let within = if is_read_only(&step.text) { VISIBLE_MAX } else { Duration::ZERO };
+        let done = until("what the page says", within, || session.run_step(step));
+        done.with_context(|| format!("{page}:{}: {}\n{}", step.line, step.text, session.logs()))?;
     }
-    reader.end().with_context(|| page.to_owned())
+    session.check_background().with_context(|| page.to_owned())
 }
 
-/// Somebody who follows a page in a terminal, and starts servers in others.
-struct Reader {
+/// A terminal session that runs a page's commands, with servers in the background.
+struct PageSession {
     directory: tempfile::TempDir,
-    /// By how much this reader's ports are higher than the page's.
-    ports_up: u16,
+    /// The offset that is added to the page's ports.
+    port_offset: u16,
     _reserved: UdpSocket,
-    /// Assignments of variables, which hold until the end of the page.
+    /// Variable assignments, which last until the end of the page.
     variables: String,
     running: Vec<(Child, PathBuf)>,
 }
 
-impl Reader {
-    /// A directory as the root of the repository is once the guests are built.
-    fn new() -> Result<Reader> {
+impl PageSession {
+    /// Creates a directory that mimics the repository root after the guests are built.
+    fn new() -> Result<PageSession> {
         let directory = tempfile::tempdir()?;
         let (programs, target) = (directory.path().join("programs"), directory.path().join("target"));
         fs::create_dir(&programs)?;
@@ -215,29 +217,36 @@ impl Reader {
         let guests = fs::canonicalize(artefacts::guest("word-count")?)?;
         symlink(guests.parent().context("the guests are in no directory")?, target.join("guests"))?;
         let (port, reserved) = free_ports()?;
-        let ports_up = port - PAGES_PORT;
-        Ok(Reader { directory, ports_up, _reserved: reserved, variables: String::new(), running: Vec::new() })
+        let port_offset = port - PAGES_PORT;
+        Ok(PageSession {
+            directory,
+            port_offset,
+            _reserved: reserved,
+            variables: String::new(),
+            running: Vec::new(),
+        })
     }
 
-    fn take(&mut self, step: &Step) -> Result<()> {
-        let text = shift(&step.text, self.ports_up);
+    fn run_step(&mut self, step: &PageStep) -> Result<()> {
+        let text = shift_ports(&step.text, self.port_offset);
         if is_server(&text) || text.contains(" --follow") {
             return self.serve(&text);
         }
-        let assigned = assigned(&text);
-        // Its value is kept, not how it came about: a token is not to be made again.
-        let shown = assigned.map(|name| format!("\ndeclare -p {name}")).unwrap_or_default();
-        let done = self.shell(&format!("{text}{shown}")).output()?;
-        let (printed, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        let assigned = assigned_variable(&text);
+        // Save the variable's value instead of the command, so that a token is not created again.
+        let print_variable = assigned.map(|name| format!("\ndeclare -p {name}")).unwrap_or_default();
+        let done = self.shell(&format!("{text}{print_variable}")).output()?;
+        let (printed, stderr) =
+            (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
         let expected = match &step.expected {
-            Expected::Output(output) => shift(output, self.ports_up),
-            Expected::Success | Expected::Elsewhere => String::new(),
+            ExpectedResult::Output(output) => shift_ports(output, self.port_offset),
+            ExpectedResult::Success | ExpectedResult::Elsewhere => String::new(),
         };
-        let fails = expected.starts_with(ERROR);
-        ensure!(done.status.success() != fails, "it ended with {}: {said}{printed}", done.status);
-        let found = if fails { said.trim() } else { printed.trim() };
+        let fails = expected.starts_with(ERROR_PREFIX);
+        ensure!(done.status.success() != fails, "it ended with {}: {stderr}{printed}", done.status);
+        let found = if fails { stderr.trim() } else { printed.trim() };
         ensure!(
-            expected.is_empty() || fits(found, &expected),
+            expected.is_empty() || matches_pattern(found, &expected),
             "it answered\n{found}\ninstead of\n{expected}"
         );
         if assigned.is_some() {
@@ -246,11 +255,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Starts what runs until Ctrl-C, and waits until it serves.
+    /// Starts a long-running command. If it is a server, waits until it is ready.
     fn serve(&mut self, text: &str) -> Result<()> {
         let mut text = text.to_owned();
         if text.starts_with("shardloom dev") && !text.contains("--http-port") {
-            let port = format!("shardloom dev --http-port {}", PAGES_PORT + self.ports_up);
+            let port = format!("shardloom dev --http-port {}", PAGES_PORT + self.port_offset);
             text = text.replacen("shardloom dev", &port, 1);
         }
         if !text.contains("--shards") {
@@ -270,17 +279,17 @@ impl Reader {
             if let Some((server, _)) = self.running.last_mut()
                 && let Some(status) = server.try_wait()?
             {
-                return Err(wait::Hopeless(format!("it ended with {status}")).into());
+                return Err(wait::FatalError(format!("it ended with {status}")).into());
             }
             if text.starts_with("shardloom dev") {
                 ensure!(fs::read_to_string(&log)?.contains(" serves "), "its nodes form a cluster");
                 return Ok(());
             }
-            let own = format!("127.0.0.1:{}", PAGES_PORT + self.ports_up);
+            let own = format!("127.0.0.1:{}", PAGES_PORT + self.port_offset);
             let http =
                 text.split_once("--http ").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or(&own);
-            succeeded(&self.shell(&format!("curl -sS --fail-with-body http://{http}/readyz")).output()?)?;
-            succeeded(&self.shell("shardloom status").output()?)
+            check_success(&self.shell(&format!("curl -sS --fail-with-body http://{http}/readyz")).output()?)?;
+            check_success(&self.shell("shardloom status").output()?)
         })
     }
 
@@ -290,11 +299,11 @@ impl Reader {
         let here = self.directory.path().join("programs").display().to_string();
         let path = std::env::var("PATH").unwrap_or_default();
         command.env("PATH", format!("{here}:{path}"));
-        let address = |more: u16| format!("127.0.0.1:{}", PAGES_PORT + self.ports_up + more);
+        let address = |more: u16| format!("127.0.0.1:{}", PAGES_PORT + self.port_offset + more);
         command.env("SHARDLOOM_SERVER", format!("http://{}", address(0)));
         command.env("SHARDLOOM_HTTP", address(0)).env("SHARDLOOM_PEER", address(1));
         command.env("SHARDLOOM_GOSSIP", address(2)).current_dir(self.directory.path());
-        // What a server that is killed leaves goes with everything else.
+        // Keep a killed server's temporary files in the test directory, so that they are cleaned up.
         command.env("TMPDIR", self.directory.path());
         command.args(["-euo", "pipefail", "-c", &format!("{}{text}", self.variables)]);
         command
@@ -305,36 +314,36 @@ impl Reader {
         logs.collect::<Vec<_>>().join("---\n")
     }
 
-    /// Ends what runs: until then, nothing may have ended with an error.
-    fn end(&mut self) -> Result<()> {
+    /// Checks that no background process has exited with an error.
+    fn check_background(&mut self) -> Result<()> {
         for (server, log) in &mut self.running {
-            let ended = server.try_wait()?;
-            let said = fs::read_to_string(log)?;
-            let fine = ended.is_none_or(|status| status.success()) || said.contains(REMOVED);
-            ensure!(fine, "it ended with {ended:?}: {said}");
+            let exited = server.try_wait()?;
+            let output = fs::read_to_string(log)?;
+            let fine = exited.is_none_or(|status| status.success()) || output.contains(REMOVED);
+            ensure!(fine, "it ended with {exited:?}: {output}");
         }
         Ok(())
     }
 }
 
-impl Drop for Reader {
+impl Drop for PageSession {
     fn drop(&mut self) {
         for (server, _) in &mut self.running {
             let _ = server.kill();
-            let _ = until("the end", END_MAX, || server.try_wait()?.context("it still runs"));
+            let _ = until("the end", EXIT_MAX, || server.try_wait()?.context("it still runs"));
         }
     }
 }
 
-fn succeeded(done: &Output) -> Result<()> {
+fn check_success(done: &Output) -> Result<()> {
     ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     Ok(())
 }
 
-/// The first port of a page that is followed now, and what keeps other readers off it.
+/// Returns the first port of a free range, and the socket that reserves the range.
 fn free_ports() -> Result<(u16, UdpSocket)> {
     let at = |port| (Ipv4Addr::LOCALHOST, port);
-    let free = PORTS.step_by(PORTS_OF_ONE).find_map(|port| {
+    let free = PORTS.step_by(PORTS_PER_PAGE).find_map(|port| {
         let reserved = UdpSocket::bind(at(port + RESERVE_PORT)).ok()?;
         let is_free = (0..3).map(|node| port + node * 10).all(|port| {
             TcpListener::bind(at(port)).is_ok()
@@ -346,9 +355,9 @@ fn free_ports() -> Result<(u16, UdpSocket)> {
     free.context("no ports are free")
 }
 
-/// Raises all ports in a text.
-fn shift(text: &str, by: u16) -> String {
-    BEFORE_PORTS.iter().fold(text.to_owned(), |text, before| {
+/// Adds `by` to every port in `text`.
+fn shift_ports(text: &str, by: u16) -> String {
+    PORT_PREFIXES.iter().fold(text.to_owned(), |text, before| {
         let mut parts = text.split(before);
         let first = parts.next().unwrap_or_default().to_owned();
         parts.fold(first, |all, part| {
@@ -359,24 +368,24 @@ fn shift(text: &str, by: u16) -> String {
     })
 }
 
-/// Whether a text is as a page says, where `...` stands for anything.
-fn fits(found: &str, expected: &str) -> bool {
+/// Returns true if `found` matches `expected`, where `...` matches any text.
+fn matches_pattern(found: &str, expected: &str) -> bool {
     let mut parts = expected.split("...");
     let Some(mut rest) = found.strip_prefix(parts.next().unwrap_or_default()) else { return false };
     let parts: Vec<&str> = parts.collect();
     let Some((last, middle)) = parts.split_last() else { return rest.is_empty() };
     for part in middle {
-        let Some((_, behind)) = rest.split_once(part) else { return false };
-        rest = behind;
+        let Some((_, after)) = rest.split_once(part) else { return false };
+        rest = after;
     }
     rest.ends_with(last)
 }
 
-/// Whether a command shows what is there, and changes nothing: then it may be repeated.
-fn only_asks(text: &str) -> bool {
-    let asks = ["objects", "state", "timers", "messages"];
+/// Returns true if the command changes nothing, so it can be repeated.
+fn is_read_only(text: &str) -> bool {
+    let reads = ["objects", "state", "timers", "messages"];
     let changes = ["--run", "--retry", "--drop", "--set", "--delete"];
-    asks.iter().any(|word| text.starts_with(&format!("shardloom {word} ")))
+    reads.iter().any(|word| text.starts_with(&format!("shardloom {word} ")))
         && !changes.iter().any(|word| text.contains(word))
 }
 
@@ -384,15 +393,15 @@ fn is_server(text: &str) -> bool {
     text.starts_with("shardloom dev") || text.starts_with("shardloom node --")
 }
 
-/// The variable that a command does nothing but set.
-fn assigned(text: &str) -> Option<&str> {
+/// Returns the variable's name if the command is only an assignment.
+fn assigned_variable(text: &str) -> Option<&str> {
     let (name, _) = text.trim_start_matches("export ").split_once('=')?;
     name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_').then_some(name)
 }
 
-/// The commands in the code blocks of a page. A block may be indented, as in a list.
-fn steps(page: &str) -> Result<Vec<Step>> {
-    let (mut steps, mut fence, mut joined) = (Vec::<Step>::new(), None, false);
+/// Parses the commands in a page's code blocks. A block may be indented, as in a list.
+fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
+    let (mut steps, mut fence, mut joined) = (Vec::<PageStep>::new(), None, false);
     for (number, line) in (1..).zip(page.lines()) {
         let line = line.trim();
         if let Some(info) = line.strip_prefix("```") {
@@ -403,19 +412,19 @@ fn steps(page: &str) -> Result<Vec<Step>> {
             continue;
         }
         let (text, expected) = match fence {
-            Some("console") => (line.strip_prefix("$ "), Expected::Output(String::new())),
-            // Cargo builds for minutes.
-            Some("sh") if line.starts_with("cargo ") => (Some(line), Expected::Elsewhere),
-            Some("sh") => (Some(line), Expected::Success),
-            Some("sh elsewhere") => (Some(line), Expected::Elsewhere),
-            Some("ini") => (line.strip_prefix("ExecStart=/usr/local/bin/"), Expected::Elsewhere),
+            Some("console") => (line.strip_prefix("$ "), ExpectedResult::Output(String::new())),
+            // Cargo takes minutes to build.
+            Some("sh") if line.starts_with("cargo ") => (Some(line), ExpectedResult::Elsewhere),
+            Some("sh") => (Some(line), ExpectedResult::Success),
+            Some("sh elsewhere") => (Some(line), ExpectedResult::Elsewhere),
+            Some("ini") => (line.strip_prefix("ExecStart=/usr/local/bin/"), ExpectedResult::Elsewhere),
             _ => continue,
         };
         match (text, steps.last_mut()) {
             (_, Some(last)) if joined => last.text.push_str(&format!(" {line}")),
             (Some(text), _) if text.is_empty() || text.starts_with('#') => continue,
-            (Some(text), _) => steps.push(Step { line: number, text: text.to_owned(), expected }),
-            (None, Some(Step { expected: Expected::Output(output), .. })) => {
+            (Some(text), _) => steps.push(PageStep { line: number, text: text.to_owned(), expected }),
+            (None, Some(PageStep { expected: ExpectedResult::Output(output), .. })) => {
                 *output = format!("{output}\n{line}").trim().to_owned();
                 continue;
             }
@@ -432,16 +441,16 @@ fn steps(page: &str) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
-/// Whether `shardloom` knows all flags of a command that is not run.
-fn parse(text: &str) -> Result<()> {
+/// Checks that `shardloom` accepts the flags of a command, without running it.
+fn check_flags(text: &str) -> Result<()> {
     let mut text = text.to_owned();
     while let Some(at) = text.rfind("$(") {
         let end = at + text[at..].find(')').context("a substitution does not end")?;
-        parse(&text[at + 2..end])?;
+        check_flags(&text[at + 2..end])?;
         text.replace_range(at..=end, "x");
     }
-    for mut words in commands(&text) {
-        // Helm gives the name to what it installs; a container may have it, too, before its program.
+    for mut words in split_commands(&text) {
+        // `shardloom` can also be the name of a Helm release, or a container name that precedes the program.
         let is_name = words.first().is_some_and(|program| program == "helm");
         let at = words.iter().rposition(|word| word == "shardloom").filter(|_| !is_name);
         let Some(at) = at else { continue };
@@ -454,8 +463,8 @@ fn parse(text: &str) -> Result<()> {
     Ok(())
 }
 
-/// The words of each command in a line, as a shell splits them.
-fn commands(line: &str) -> Vec<Vec<String>> {
+/// Splits a line into commands and their words, like a shell.
+fn split_commands(line: &str) -> Vec<Vec<String>> {
     let (mut all, mut word, mut quote) = (vec![Vec::new()], None::<String>, None);
     for letter in line.chars().chain([' ']) {
         match (quote, letter) {
@@ -478,19 +487,26 @@ fn commands(line: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn a_page_is_read_as_its_reader_would_read_it() -> Result<()> {
+fn parses_page_commands() -> Result<()> {
     let page = "```sh\nshardloom status   # how it is\n\n# a word\nshardloom call a b \\\n    --body c\n```\n$ not this\n\
                 ```console\n$ shardloom call a b\none\ntwo\n```\n```rust\nnor this\n```\n```sh elsewhere\nssh a shardloom login\n```\n";
-    let step = |line, text: &str, expected| Step { line, text: text.to_owned(), expected };
+    let step = |line, text: &str, expected| PageStep { line, text: text.to_owned(), expected };
     let expected = [
-        step(2, "shardloom status   # how it is", Expected::Success),
-        step(5, "shardloom call a b --body c", Expected::Success),
-        step(10, "shardloom call a b", Expected::Output("one\ntwo".to_owned())),
-        step(18, "ssh a shardloom login", Expected::Elsewhere),
+        step(2, "shardloom status   # how it is", ExpectedResult::Success),
+        step(5, "shardloom call a b --body c", ExpectedResult::Success),
+        step(10, "shardloom call a b", ExpectedResult::Output("one\ntwo".to_owned())),
+        step(18, "ssh a shardloom login", ExpectedResult::Elsewhere),
     ];
-    assert_eq!(steps(page)?, expected);
-    assert_eq!(commands("a 'b c' | d \"e\" # f"), [vec!["a", "b c"], vec!["d", "e"]]);
-    assert_eq!(shift("--http-port 80 http://127.0.0.1:7080/a", 5), "--http-port 85 http://127.0.0.1:7085/a");
-    assert!(fits("one 2 three", "one ... three") && !fits("one 2 four", "one ... three") && fits("a", "a"));
+    assert_eq!(parse_steps(page)?, expected);
+    assert_eq!(split_commands("a 'b c' | d \"e\" # f"), [vec!["a", "b c"], vec!["d", "e"]]);
+    assert_eq!(
+        shift_ports("--http-port 80 http://127.0.0.1:7080/a", 5),
+        "--http-port 85 http://127.0.0.1:7085/a"
+    );
+    assert!(
+        matches_pattern("one 2 three", "one ... three")
+            && !matches_pattern("one 2 four", "one ... three")
+            && matches_pattern("a", "a")
+    );
     Ok(())
 }

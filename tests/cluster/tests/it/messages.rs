@@ -1,39 +1,39 @@
-//! Messages, while nodes die and in a restored cluster: each is carried out once in effect, and in order.
+//! Messages take effect exactly once and in order, across node crashes and restores.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
-/// Accounts that pay each other, on all shards.
+/// Number of accounts that pay each other, spread over all shards.
 const ACCOUNTS: usize = 24;
-/// Payments between two deaths.
+/// Payments between two crashes.
 const PAYMENTS: usize = 120;
-/// Messages of a chain.
+/// Number of messages in a chain.
 const CHAIN: usize = 200;
-/// How long things may take on a machine that does much else.
-const SOON: Duration = Duration::from_secs(120);
+/// Timeout for any step on a loaded machine.
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
-fn options() -> Result<Options> {
-    Ok(Options { shards: 8, ..Options::of(3)? })
+fn options() -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 8, ..ClusterOptions::new(3)? })
 }
 
 fn account(number: usize) -> String {
     format!("account-{:02}", number % ACCOUNTS)
 }
 
-fn said(cluster: &Cluster, key: &str, method: &str, body: &str) -> Result<String> {
-    Ok(cluster.call(cluster.any()?, "w", key, method, body.as_bytes())?.good()?.text())
+fn call_text(cluster: &Cluster, key: &str, method: &str, body: &str) -> Result<String> {
+    Ok(cluster.call(cluster.first_running()?, "w", key, method, body.as_bytes())?.ensure_ok()?.text())
 }
 
-/// Pays 1 from each account to another, again and again, and says what each should have then.
+/// Makes `PAYMENTS` payments of 1 between the accounts, and updates the expected `balances`.
 fn pay(cluster: &Cluster, begin: usize, balances: &mut [i64]) -> Result<()> {
     for number in begin..begin + PAYMENTS {
         let (from, to) = (number, number * 7 + 1);
-        said(cluster, &account(from), "pay", &format!("{} 1", account(to)))?;
+        call_text(cluster, &account(from), "pay", &format!("{} 1", account(to)))?;
         balances[from % ACCOUNTS] -= 1;
         balances[to % ACCOUNTS] += 1;
     }
@@ -41,14 +41,14 @@ fn pay(cluster: &Cluster, begin: usize, balances: &mut [i64]) -> Result<()> {
 }
 
 fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
-    (0..ACCOUNTS).map(|number| Ok(said(cluster, &account(number), "get", "")?.parse()?)).collect()
+    (0..ACCOUNTS).map(|number| Ok(call_text(cluster, &account(number), "get", "")?.parse()?)).collect()
 }
 
-/// Waits until all accounts have what they should, and no message is left.
-fn settled(cluster: &Cluster, wanted: &[i64]) -> Result<()> {
-    cluster.wait("all payments to arrive", SOON, |cluster| {
+/// Waits until all accounts have the expected balances, and checks that no message is left.
+fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
+    cluster.wait("all payments to arrive", WAIT_MAX, |cluster| {
         let found = balances(cluster)?;
-        ensure!(found == wanted, "{found:?}, and not {wanted:?}");
+        ensure!(found == expected, "{found:?}, and not {expected:?}");
         Ok(())
     })?;
     for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
@@ -59,32 +59,32 @@ fn settled(cluster: &Cluster, wanted: &[i64]) -> Result<()> {
 }
 
 #[test]
-fn each_message_counts_once_and_in_order_whichever_nodes_die() {
+fn exactly_once_and_ordered_despite_crashes() {
     for scope in ["object", "shard"] {
         check(options(), |cluster| {
             wait_for_newest_level(cluster)?;
             cluster.deploy("posted", "w", &["--state-scope", scope])?;
-            let mut wanted = vec![0; ACCOUNTS];
+            let mut expected = vec![0; ACCOUNTS];
             for victim in 0..cluster.size() {
-                said(cluster, "start", "chain", &format!("end-{victim} {CHAIN}"))?;
-                pay(cluster, victim * PAYMENTS, &mut wanted)?;
+                call_text(cluster, "start", "chain", &format!("end-{victim} {CHAIN}"))?;
+                pay(cluster, victim * PAYMENTS, &mut expected)?;
                 cluster.kill(victim)?;
-                pay(cluster, victim * PAYMENTS + 11, &mut wanted)?;
+                pay(cluster, victim * PAYMENTS + 11, &mut expected)?;
                 cluster.restart(victim)?;
-                cluster.wait_until_served(SOON)?;
+                cluster.wait_until_served(WAIT_MAX)?;
             }
-            pay(cluster, 5, &mut wanted)?;
+            pay(cluster, 5, &mut expected)?;
             for victim in 0..cluster.size() {
                 cluster.kill(victim)?;
             }
             for victim in 0..cluster.size() {
                 cluster.restart(victim)?;
             }
-            cluster.wait_until_served(SOON)?;
-            settled(cluster, &wanted)?;
+            cluster.wait_until_served(WAIT_MAX)?;
+            wait_for_balances(cluster, &expected)?;
             let lines: String = (1..=CHAIN).map(|line| format!("{line}\n")).collect();
             for victim in 0..cluster.size() {
-                let notes = said(cluster, &format!("end-{victim}"), "notes", "")?;
+                let notes = call_text(cluster, &format!("end-{victim}"), "notes", "")?;
                 ensure!(notes == lines, "chain {victim}: {notes}");
             }
             Ok(())
@@ -93,26 +93,27 @@ fn each_message_counts_once_and_in_order_whichever_nodes_die() {
 }
 
 #[test]
-fn a_backup_that_is_made_under_load_has_each_payment_once_when_it_is_restored() {
+fn restore_delivers_each_payment_once() {
     check(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("posted", "w", &["--state-scope", "object"])?;
         let backup = cluster.directory().join("backup").display().to_string();
-        let mut wanted = vec![0; ACCOUNTS];
+        let mut expected = vec![0; ACCOUNTS];
         let own = &*cluster;
         std::thread::scope(|scope| {
-            let paying = scope.spawn(|| (0..8).try_for_each(|round| pay(own, round * PAYMENTS, &mut wanted)));
+            let paying =
+                scope.spawn(|| (0..8).try_for_each(|round| pay(own, round * PAYMENTS, &mut expected)));
             own.cli(&["backup", &backup])?;
             paying.join().map_err(|_| anyhow::anyhow!("paying has failed"))?
         })?;
-        settled(cluster, &wanted)?;
+        wait_for_balances(cluster, &expected)?;
         check(options(), |other| {
             wait_for_newest_level(other)?;
             other.cli(&["restore", &backup])?;
             other.cli(&["resume", "w"])?;
-            // What was taken from one account and had not arrived comes, and nothing comes twice. Where only the receiver was
-            // copied after a payment, its cause is missing.
-            other.wait("the payments that were under way to arrive", SOON, |other| {
+            // Payments that were debited but not yet credited arrive, and none arrives twice. If only the
+            // receiver's shard was copied after a payment, the debit is missing.
+            other.wait("the payments that were under way to arrive", WAIT_MAX, |other| {
                 let left = other.cli(&["messages", "w"])?;
                 ensure!(left.trim() == "no messages", "{left}");
                 let sum: i64 = balances(other)?.iter().sum();
@@ -121,7 +122,7 @@ fn a_backup_that_is_made_under_load_has_each_payment_once_when_it_is_restored() 
             })?;
             let mut then = balances(other)?;
             pay(other, 0, &mut then)?;
-            settled(other, &then)
+            wait_for_balances(other, &then)
         });
         Ok(())
     });

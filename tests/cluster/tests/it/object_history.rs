@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::http::call_path;
 
 use crate::backup::back_up;
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const CUSTOMER: &str = "customer-7";
 
-fn options(nodes: usize) -> Result<Options> {
-    Ok(Options { shards: 4, ..Options::of(nodes)? })
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
 }
 
 fn deploy_shop(cluster: &Cluster) -> Result<()> {
@@ -25,7 +25,7 @@ fn deploy_shop(cluster: &Cluster) -> Result<()> {
 }
 
 fn call(cluster: &Cluster, (workload, key): (&str, &str), method: &str, body: &str) -> Result<String> {
-    Ok(cluster.call(cluster.any()?, workload, key, method, body.as_bytes())?.good()?.text())
+    Ok(cluster.call(cluster.first_running()?, workload, key, method, body.as_bytes())?.ensure_ok()?.text())
 }
 
 fn wait_for_balance(cluster: &Cluster, key: &str, expected: &str) -> Result<()> {
@@ -80,7 +80,7 @@ fn restore_key_replaces_pending_messages() {
 }
 
 #[test]
-fn restore_key_delivers_messages_in_flight_exactly_once() {
+fn restore_key_delivers_in_flight_once() {
     check(options(1), |cluster| {
         wait_for_newest_level(cluster)?;
         // The quota rejects deliveries, so the message stays with its sender.
@@ -106,8 +106,8 @@ fn restore_key_rolls_back_idempotency_records() {
     check(options(1), |cluster| {
         deploy_shop(cluster)?;
         let add = |key: &str, id: &str, amount: &str| -> Result<String> {
-            let request = cluster.ask(0, "POST", &call_path("shop", key, "add"));
-            Ok(request.header("idempotency-key", id).body(amount).send()?.good()?.text())
+            let request = cluster.request(0, "POST", &call_path("shop", key, "add"));
+            Ok(request.header("idempotency-key", id).body(amount).send()?.ensure_ok()?.text())
         };
         add("ada", "saved", "10")?;
         let backup = back_up(cluster, "monday")?;
@@ -129,11 +129,11 @@ fn restore_key_rolls_back_idempotency_records() {
 }
 
 #[test]
-fn backup_omits_erased_messages_after_an_interrupted_backup() {
+fn interrupted_backup_retains_no_erased_messages() {
     check(options(1), |cluster| {
         deploy_shop(cluster)?;
         // A backup that starts and never ends.
-        cluster.admin(0, "POST", "/v1/admin/backup/messages?backup=1").send()?.good()?;
+        cluster.admin(0, "POST", "/v1/admin/backup/messages?backup=1").send()?.ensure_ok()?;
         call(cluster, ("shop", "till"), "send", &format!("- {CUSTOMER} add 5"))?;
         call(cluster, ("shop", "till"), "send", "- bob add 7")?;
         wait_for_balance(cluster, CUSTOMER, "5")?;
@@ -154,7 +154,7 @@ fn backup_omits_erased_messages_after_an_interrupted_backup() {
 
 fn location(cluster: &Cluster, workload: &str, key: &str) -> Result<Value> {
     let path = format!("/v1/workloads/{workload}/object?key={key}");
-    cluster.admin(cluster.any()?, "GET", &path).send()?.good()?.json()
+    cluster.admin(cluster.first_running()?, "GET", &path).send()?.ensure_ok()?.json()
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn erase_drops_recent_calls() {
 }
 
 #[test]
-fn erase_drops_failures_on_a_former_owner_that_was_down() {
+fn erase_reaches_offline_former_owner() {
     check(options(3), |cluster| {
         deploy_shop(cluster)?;
         call(cluster, ("shop", CUSTOMER), "add", "5")?;
@@ -189,7 +189,7 @@ fn erase_drops_failures_on_a_former_owner_that_was_down() {
 
         cluster.kill(owner)?;
         cluster.wait("the object to be erased", DEADLINE, |cluster| {
-            cluster.cli(&["erase", "shop", CUSTOMER, "--server", &cluster.url(cluster.any()?, "")])
+            cluster.cli(&["erase", "shop", CUSTOMER, "--server", &cluster.url(cluster.first_running()?, "")])
         })?;
         cluster.restart(owner)?;
         cluster.wait("every node to drop the failure", DEADLINE, |cluster| {

@@ -1,65 +1,66 @@
-//! Workloads whose keys keep a state of their own, through what befalls nodes and clusters.
+//! Object-scoped state survives node crashes and restores.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
-/// Keys; several share each shard.
+/// Number of keys. Several share each shard.
 const OBJECTS: usize = 60;
-/// How long things may take on a machine that does much else.
-const SOON: Duration = Duration::from_secs(60);
+/// Timeout for any step on a loaded machine.
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
-fn options() -> Result<Options> {
-    Ok(Options { shards: 8, ..Options::of(3)? })
+fn options() -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 8, ..ClusterOptions::new(3)? })
 }
 
 fn keys() -> Vec<String> {
     (0..OBJECTS).map(|number| format!("cart-{number:02}")).collect()
 }
 
-/// Checks that each key has just what it was given, and that all are listed.
-fn all_there(cluster: &Cluster) -> Result<()> {
-    // A shard that moves just then is left out, and said to be.
-    cluster.wait("all keys to be listed", SOON, |cluster| {
+/// Checks that all keys are listed, and that each has exactly the state that was written to it.
+fn check_objects(cluster: &Cluster) -> Result<()> {
+    // Retry, because the listing skips (and reports) a shard that is moving.
+    cluster.wait("all keys to be listed", WAIT_MAX, |cluster| {
         let listed = cluster.cli(&["objects", "carts", "--limit", "1000"])?;
         ensure!(listed.lines().collect::<Vec<_>>() == keys(), "{listed}");
         Ok(())
     })?;
     for (number, key) in keys().iter().enumerate() {
-        let seen = cluster.call(number % cluster.size(), "carts", key, "", b"scan - - 10")?.good()?.text();
-        ensure!(seen.trim() == format!("owner={key} sum={number}"), "{key} has {seen}");
+        let rows_text =
+            cluster.call(number % cluster.size(), "carts", key, "", b"scan - - 10")?.ensure_ok()?.text();
+        ensure!(rows_text.trim() == format!("owner={key} sum={number}"), "{key} has {rows_text}");
     }
-    let shown: Value = serde_json::from_str(&cluster.cli(&["state", "carts", "cart-07", "--json"])?)?;
-    let rows = shown["rows"].as_array().context("no rows")?;
-    ensure!(rows.len() == 2 && rows[1]["key"] == "sum" && rows[1]["value"] == "7", "{shown}");
+    let state: Value = serde_json::from_str(&cluster.cli(&["state", "carts", "cart-07", "--json"])?)?;
+    let rows = state["rows"].as_array().context("no rows")?;
+    ensure!(rows.len() == 2 && rows[1]["key"] == "sum" && rows[1]["value"] == "7", "{state}");
     Ok(())
 }
 
-/// Rows of one object, in calls that change as many as may be.
+/// Rows of the large object. They are written in calls that each change as many rows as allowed.
 const ROWS: usize = 800;
 
 #[test]
-fn a_large_object_is_shown_page_by_page_and_whole() {
+fn large_object_is_listed_in_pages() {
     check(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
-        // Its key stands before each row: as long as may be, it makes up a third of what is read.
+        // The object key prefixes each row. At its maximum length, it is a third of the bytes read.
         let key = "k".repeat(512);
         for begin in (0..ROWS).step_by(ROWS / 2) {
             let rows = begin..begin + ROWS / 2;
             let script: String = rows.map(|row| format!("set-bytes row-{row:03} 1100\n")).collect();
-            cluster.call(0, "carts", &key, "", script.as_bytes())?.good()?;
+            cluster.call(0, "carts", &key, "", script.as_bytes())?.ensure_ok()?;
         }
         let (mut found, mut after) = (Vec::new(), None::<String>);
         loop {
-            let mut words = vec!["state", "carts", &key, "--json"];
-            words.extend(after.iter().flat_map(|after| ["--after", after]));
-            let page: Value = serde_json::from_str(&cluster.cli(&words)?)?;
+            let mut args = vec!["state", "carts", &key, "--json"];
+            args.extend(after.iter().flat_map(|after| ["--after", after]));
+            let page: Value = serde_json::from_str(&cluster.cli(&args)?)?;
             found
                 .extend(page["rows"].as_array().context("no rows")?.iter().map(|row| row["key"].to_string()));
             after = page["next"].as_str().map(str::to_owned);
@@ -74,22 +75,22 @@ fn a_large_object_is_shown_page_by_page_and_whole() {
 }
 
 #[test]
-fn objects_keep_what_is_theirs_when_nodes_die_and_in_a_restored_cluster() {
+fn object_state_survives_crash_and_restore() {
     check(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         for (number, key) in keys().iter().enumerate() {
             let script = format!("set owner {key}\nadd sum {number}");
-            cluster.call(number % 3, "carts", key, "", script.as_bytes())?.good()?;
+            cluster.call(number % 3, "carts", key, "", script.as_bytes())?.ensure_ok()?;
         }
-        all_there(cluster)?;
+        check_objects(cluster)?;
         let victim = cluster.leader()?;
         cluster.kill(victim)?;
         cluster.restart(victim)?;
-        cluster.wait_until_served(SOON)?;
-        all_there(cluster)?;
+        cluster.wait_until_served(WAIT_MAX)?;
+        check_objects(cluster)?;
 
-        // Both what is deployed and what is not have their scope in a backup.
+        // A backup records the scope of both deployed and undeployed workloads.
         let mut backups = Vec::new();
         for name in ["deployed", "undeployed"] {
             let backup = cluster.directory().join(name).display().to_string();
@@ -102,13 +103,13 @@ fn objects_keep_what_is_theirs_when_nodes_die_and_in_a_restored_cluster() {
         check(options(), |other| {
             wait_for_newest_level(other)?;
             other.cli(&["restore", &backups[0]])?;
-            all_there(other)?;
+            check_objects(other)?;
             other.cli(&["undeploy", "carts", "--delete-state"])?;
             other.cli(&["restore", &backups[1]])?;
-            let refused = other.deploy("scripted", "carts", &[]).err().context("the scope is forgotten")?;
-            ensure!(format!("{refused:#}").contains("--state-scope object"), "{refused:#}");
+            let rejected = other.deploy("scripted", "carts", &[]).err().context("the scope is forgotten")?;
+            ensure!(format!("{rejected:#}").contains("--state-scope object"), "{rejected:#}");
             other.deploy("scripted", "carts", &["--state-scope", "object"])?;
-            all_there(other)
+            check_objects(other)
         });
         Ok(())
     });

@@ -1,41 +1,48 @@
-//! Quarantine: a node that ends again and again owns nothing until somebody releases it.
+//! Quarantine. A node that fails repeatedly owns no shards until an operator releases it.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::{Node, NodeState};
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
-/// How long until what has been done shows.
-const SHOWN_MAX: Duration = Duration::from_secs(60);
-/// Outages after which a node must have been quarantined: four in the eyes of one leader, and there may be several.
+/// The time allowed for a change to become visible.
+const VISIBLE_MAX: Duration = Duration::from_secs(60);
+/// The number of outages after which a node must be quarantined. One leader must see four, and the leader may
+/// change.
 const OUTAGES_MAX: u32 = 12;
 
-/// How a node stands, as the node of that number sees it.
-fn seen(cluster: &Cluster, by: usize, id: &str) -> Result<Node> {
-    cluster.status(by)?.nodes.into_iter().find(|node| node.id == id).context("it is no member")
+/// Returns a member's status as reported by node `via`.
+fn member_status(cluster: &Cluster, via: usize, id: &str) -> Result<Node> {
+    cluster.status(via)?.nodes.into_iter().find(|node| node.id == id).context("it is no member")
 }
 
-fn wait_for(cluster: &Cluster, by: usize, id: &str, what: &str, is_so: fn(&Node) -> bool) -> Result<Node> {
-    cluster.wait(what, SHOWN_MAX, |cluster| {
-        let node = seen(cluster, by, id)?;
-        ensure!(is_so(&node), "{node:?}");
+fn wait_for(
+    cluster: &Cluster,
+    via: usize,
+    id: &str,
+    what: &str,
+    condition: fn(&Node) -> bool,
+) -> Result<Node> {
+    cluster.wait(what, VISIBLE_MAX, |cluster| {
+        let node = member_status(cluster, via, id)?;
+        ensure!(condition(&node), "{node:?}");
         Ok(node)
     })
 }
 
-/// How many shards have a replica there.
-fn held(cluster: &Cluster, by: usize, id: &str) -> Result<usize> {
-    Ok(cluster.shards(by)?.iter().filter(|shard| shard.replicas.iter().any(|node| node == id)).count())
+/// Returns the number of shards with a replica on node `id`.
+fn replica_count(cluster: &Cluster, via: usize, id: &str) -> Result<usize> {
+    Ok(cluster.shards(via)?.iter().filter(|shard| shard.replicas.iter().any(|node| node == id)).count())
 }
 
 #[test]
-fn a_node_that_is_killed_again_and_again_is_quarantined_and_owns_nothing_until_it_is_released() {
-    check(Options::of(3), |cluster| {
+fn flapping_node_is_quarantined_until_released() {
+    check(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
@@ -47,7 +54,7 @@ fn a_node_that_is_killed_again_and_again_is_quarantined_and_owns_nothing_until_i
             cluster.kill(victim)?;
             outages += 1;
             wait_for(cluster, other, &id, "its silence", |node| node.state == NodeState::Silent)?;
-            cluster.call(other, "counter", "k", "add", b"1")?.good()?;
+            cluster.call(other, "counter", "k", "add", b"1")?.ensure_ok()?;
             cluster.restart(victim)?;
             let node = wait_for(cluster, other, &id, "its return", |node| node.state != NodeState::Silent)?;
             if node.state == NodeState::Quarantined {
@@ -58,8 +65,8 @@ fn a_node_that_is_killed_again_and_again_is_quarantined_and_owns_nothing_until_i
         ensure!(outages >= 4, "{outages} outages were enough");
         wait_for(cluster, other, &id, "it to own nothing", |node| node.shards_owned == 0)?;
         cluster.wait_until_settled(READY_MAX)?;
-        ensure!(seen(cluster, other, &id)?.shards_owned == 0, "it owns shards again");
-        ensure!(held(cluster, other, &id)? == 64, "it keeps its replicas");
+        ensure!(member_status(cluster, other, &id)?.shards_owned == 0, "it owns shards again");
+        ensure!(replica_count(cluster, other, &id)? == 64, "it keeps its replicas");
         let alarm = |text: &String| text.contains(&id) && text.contains("shardloom node release");
         for index in 0..3 {
             let warnings = cluster.status(index)?.warnings;
@@ -71,7 +78,7 @@ fn a_node_that_is_killed_again_and_again_is_quarantined_and_owns_nothing_until_i
         ensure!(audit.contains(&format!("quarantine node {id}: became unreachable or restarted")), "{audit}");
         for index in 0..3 {
             for key in 0..16 {
-                cluster.call(index, "counter", &format!("k{key}"), "add", b"1")?.good()?;
+                cluster.call(index, "counter", &format!("k{key}"), "add", b"1")?.ensure_ok()?;
             }
         }
         cluster.cli(&["node", "release", &id])?;
@@ -79,40 +86,40 @@ fn a_node_that_is_killed_again_and_again_is_quarantined_and_owns_nothing_until_i
         ensure!(node.state == NodeState::Live, "{node:?}");
         let status = cluster.status(victim)?;
         ensure!(!status.warnings.iter().any(alarm), "{:?}", status.warnings);
-        let counted = cluster.call(victim, "counter", "k", "get", b"")?.good()?.text();
+        let counted = cluster.call(victim, "counter", "k", "get", b"")?.ensure_ok()?.text();
         ensure!(counted.trim() == outages.to_string(), "{counted} of {outages}");
         Ok(())
     });
 }
 
 #[test]
-fn an_operator_quarantines_a_node_and_sees_what_for() {
-    check(Options::of(3), |cluster| {
+fn manual_quarantine_reports_reason() {
+    check(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         let id = cluster.id_of(1)?;
         let shards = cluster.shards(0)?;
         let owned = shards.iter().find(|shard| shard.owner.as_deref() == Some(&id));
         let shard = owned.context("it owns nothing")?.shard;
-        let said = cluster.cli(&["node", "quarantine", &id, "--reason", "its memory is faulty"])?;
-        ensure!(said.contains("quarantined"), "{said}");
+        let output = cluster.cli(&["node", "quarantine", &id, "--reason", "its memory is faulty"])?;
+        ensure!(output.contains("quarantined"), "{output}");
         wait_for(cluster, 0, &id, "it to own nothing", |node| node.shards_owned == 0)?;
-        let told: Value = serde_json::from_str(&cluster.cli(&["why", &shard.to_string(), "--json"])?)?;
-        let last = told["history"].as_array().and_then(|all| all.last()).context("no history")?;
+        let why: Value = serde_json::from_str(&cluster.cli(&["why", &shard.to_string(), "--json"])?)?;
+        let last = why["history"].as_array().and_then(|all| all.last()).context("no history")?;
         ensure!(
             last["reasons"][0]["reason"] == "quarantined" && last["reasons"][0]["node"] == id.as_str(),
-            "{told:#}"
+            "{why:#}"
         );
         let plan: Value = serde_json::from_str(&cluster.cli(&["plan", "--json"])?)?;
         ensure!(plan["moves"].as_array().is_some_and(Vec::is_empty), "the plan would undo it: {plan:#}");
-        // A second one of three would be most of them.
-        let refused = cluster.cli_output(&["node", "quarantine", &cluster.id_of(2)?])?;
-        let words = String::from_utf8_lossy(&refused.stderr).into_owned();
-        ensure!(!refused.status.success() && words.contains("fewer than half"), "{words}");
+        // Quarantining a second of three nodes would affect a majority.
+        let rejected = cluster.cli_output(&["node", "quarantine", &cluster.id_of(2)?])?;
+        let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
+        ensure!(!rejected.status.success() && stderr.contains("fewer than half"), "{stderr}");
         let nodes: Value = serde_json::from_str(&cluster.cli(&["nodes", "--json"])?)?;
         let row = nodes.as_array().and_then(|all| all.iter().find(|node| node["id"] == id.as_str()));
         let row = row.context("it is not listed")?;
         ensure!(row["quarantine"] == "its memory is faulty" && row["state"] == "quarantined", "{row:#}");
-        // It goes on through a restart of the node, and of the whole cluster.
+        // The quarantine survives a restart of the whole cluster.
         for index in 0..3 {
             cluster.kill(index)?;
         }

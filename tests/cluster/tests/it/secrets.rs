@@ -1,34 +1,35 @@
-//! Secrets of workloads on real disks: in clear nowhere, and readable wherever a guest runs.
+//! Workload secrets on real disks. They are never stored in plaintext, and guests can read them on every
+//! node.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
 
-/// What must show nowhere.
+/// The secret, which must not appear in any file.
 const VALUE: &str = "correct horse battery staple";
-/// The file with the keys, in a data directory.
+/// The key file in a data directory.
 const KEYS: &str = "secrets.keys";
-/// How long a node may take to come back, and to fetch keys.
+/// The time allowed for a node to restart and fetch the keys.
 const FETCHED_MAX: Duration = Duration::from_secs(40);
 
-/// Whether guests on every shard read it.
-fn is_read(cluster: &Cluster) -> Result<()> {
+/// Checks that guests on every shard can read the secret.
+fn check_readable(cluster: &Cluster) -> Result<()> {
     for key in 0..32 {
-        let config = cluster.call(0, "vault", &key.to_string(), "config", b"")?.good()?.text();
+        let config = cluster.call(0, "vault", &key.to_string(), "config", b"")?.ensure_ok()?.text();
         ensure!(config == format!("password={VALUE} true\n"), "{config}");
     }
     Ok(())
 }
 
-fn search(place: &Path) -> Result<()> {
-    for entry in fs::read_dir(place).with_context(|| place.display().to_string())? {
+fn check_no_plaintext(directory: &Path) -> Result<()> {
+    for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let path = entry?.path();
         if path.is_dir() {
-            search(&path)?;
+            check_no_plaintext(&path)?;
             continue;
         }
         let bytes = fs::read(&path)?;
@@ -39,25 +40,25 @@ fn search(place: &Path) -> Result<()> {
 }
 
 #[test]
-fn a_secret_is_in_clear_on_no_disk_and_every_node_can_open_it() {
-    check(Options::of(3), |cluster| {
+fn secret_is_encrypted_and_readable_everywhere() {
+    check(ClusterOptions::new(3), |cluster| {
         let file = cluster.directory().join("value");
         fs::write(&file, format!("{VALUE}\r\n"))?;
         cluster.cli(&["secrets", "set", "vault", "password", "--file", &file.display().to_string()])?;
         fs::remove_file(&file)?;
         cluster.deploy("faulty", "vault", &[])?;
-        is_read(cluster)?;
+        check_readable(cluster)?;
         let listed = cluster.cli(&["secrets", "list", "vault"])?;
         ensure!(listed.contains("password") && !listed.contains(VALUE), "{listed}");
         let backup = cluster.directory().join("backup");
         cluster.cli(&["backup", &backup.display().to_string()])?;
         ensure!(!cluster.logs().contains(VALUE), "a log has the secret");
 
-        // All directories are searched with the databases closed.
+        // Stop the nodes, so that the databases are closed during the search.
         for index in 0..3 {
             cluster.terminate(index)?;
         }
-        search(cluster.directory())?;
+        check_no_plaintext(cluster.directory())?;
         let data = cluster.data_directories();
         ensure!(data.iter().all(|directory| directory.join(KEYS).exists()), "a node has no key");
         fs::remove_file(data[1].join(KEYS))?;
@@ -65,10 +66,10 @@ fn a_secret_is_in_clear_on_no_disk_and_every_node_can_open_it() {
             cluster.restart(index)?;
         }
         cluster.wait_until_served(FETCHED_MAX)?;
-        is_read(cluster)?;
+        check_readable(cluster)?;
 
-        let newcomer = cluster.join()?;
-        let lacking = [data[1].clone(), cluster.data_directories()[newcomer].clone()];
+        let new_node = cluster.join()?;
+        let lacking = [data[1].clone(), cluster.data_directories()[new_node].clone()];
         cluster.wait("the keys on every node", FETCHED_MAX, |_| {
             lacking.iter().try_for_each(|directory| {
                 let keys = fs::read_to_string(directory.join(KEYS))?;

@@ -2,22 +2,22 @@
 
 use anyhow::ensure;
 use serde_json::json;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{READY_MAX, check};
 use shardloom_harness::relay::Relay;
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
 /// At this rate the entry below takes about five heartbeat intervals.
 const BYTES_PER_SECOND: u64 = 3 << 20;
 
 #[test]
-fn follower_on_a_slow_link_gets_past_a_large_entry() {
-    check(Options::of(3).map(|options| Options { shards: 4, ..options }), |cluster| {
+fn slow_follower_replicates_large_entry() {
+    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "early", &[])?;
         let follower = (cluster.leader()? + 1) % 3;
-        let relay = Relay::before(cluster, follower)?;
+        let relay = Relay::install(cluster, follower)?;
         cluster.wait_until_settled(READY_MAX)?;
         relay.throttle(BYTES_PER_SECOND);
 
@@ -29,7 +29,7 @@ fn follower_on_a_slow_link_gets_past_a_large_entry() {
 
         cluster.cli(&["undeploy", "early"])?;
         cluster.wait("the follower to apply the undeploy", READY_MAX, |cluster| {
-            let workloads = cluster.admin(follower, "GET", "/v1/workloads").send()?.good()?.text();
+            let workloads = cluster.admin(follower, "GET", "/v1/workloads").send()?.ensure_ok()?.text();
             ensure!(!workloads.contains("early"), "{workloads}");
             Ok(())
         })

@@ -1,60 +1,61 @@
-//! Sockets while nodes die.
+//! WebSockets during node failures.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::{Cluster, check};
-use shardloom_harness::live::load::room_of;
+use shardloom_harness::live::load::find_room;
 use shardloom_harness::live::socket::Socket;
 use shardloom_harness::live::{LiveLoad, WORKLOAD};
-use shardloom_harness::wait::Hopeless;
-use shardloom_harness::{Options, until};
+use shardloom_harness::wait::FatalError;
+use shardloom_harness::{ClusterOptions, until};
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
-/// How long things may take on a machine that does much else.
-const SOON: Duration = Duration::from_secs(120);
+/// The deadline of each wait, generous for a busy machine.
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
-fn next(socket: &mut Socket) -> Result<String> {
-    until("a message", SOON, || {
-        socket.read().map_err(|error| Hopeless(error.to_string()))?.context("none has come")
+fn next_message(socket: &mut Socket) -> Result<String> {
+    until("a message", WAIT_MAX, || {
+        socket.read().map_err(|error| FatalError(error.to_string()))?.context("none has come")
     })
 }
 
-/// A socket through this node that has joined and hears who leaves, and its name.
+/// Opens a socket through `node` that joins the room and subscribes to `left` events. Returns the socket and
+/// its name.
 fn join(cluster: &Cluster, node: usize, room: &str) -> Result<(Socket, String)> {
     let mut socket = Socket::open(cluster.node(node).addresses.http, room, "left")?;
-    next(&mut socket)?;
-    socket.say("join")?;
-    let name = next(&mut socket)?;
+    next_message(&mut socket)?;
+    socket.send("join")?;
+    let name = next_message(&mut socket)?;
     Ok((socket, name))
 }
 
 #[test]
-fn a_socket_outlives_the_owner_and_its_end_is_told_once_when_its_own_node_dies() {
-    check(Options::of(3).map(|options| Options { shards: 8, ..options }), |cluster| {
+fn socket_survives_failover_and_closes_once() {
+    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         LiveLoad::deploy(cluster)?;
-        let room = room_of(cluster, 0, "room")?;
-        let (mut lasting, first) = join(cluster, 1, &room)?;
+        let room = find_room(cluster, 0, "room")?;
+        let (mut survivor, first) = join(cluster, 1, &room)?;
         let (_doomed, second) = join(cluster, 2, &room)?;
 
         cluster.kill(0)?;
-        lasting.say("hello")?;
-        let reply = next(&mut lasting)?;
+        survivor.send("hello")?;
+        let reply = next_message(&mut survivor)?;
         ensure!(reply == "1", "the reply is {reply}");
         cluster.restart(0)?;
-        cluster.wait_for_members(3, SOON)?;
-        cluster.wait_until_settled(SOON)?;
+        cluster.wait_for_members(3, WAIT_MAX)?;
+        cluster.wait_until_settled(WAIT_MAX)?;
 
         cluster.kill(2)?;
-        let left = next(&mut lasting)?;
+        let left = next_message(&mut survivor)?;
         ensure!(left == second, "{left} has left, and not {second}");
         cluster.restart(2)?;
-        cluster.wait_for_members(3, SOON)?;
-        lasting.close()?;
-        cluster.wait("each end to be told once", SOON, |cluster| {
-            let notes = cluster.call(1, WORKLOAD, &room, "notes", b"")?.good()?.text();
+        cluster.wait_for_members(3, WAIT_MAX)?;
+        survivor.close()?;
+        cluster.wait("each end to be told once", WAIT_MAX, |cluster| {
+            let notes = cluster.call(1, WORKLOAD, &room, "notes", b"")?.ensure_ok()?.text();
             ensure!(
                 notes == format!("joined {first}\njoined {second}\nleft {second}\nleft {first}\n"),
                 "{notes}"

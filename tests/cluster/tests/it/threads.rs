@@ -1,13 +1,13 @@
-//! Calls move between a node's single thread and its pool, and no caller notices.
+//! Calls move between a node's single thread and its thread pool, without callers noticing.
 
 use anyhow::{Result, ensure};
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
-use shardloom_harness::load::Load;
+use shardloom_harness::load::CounterLoad;
 
-/// More than two: then a full machine does not keep calls on the single thread.
+/// More than two, so that a saturated machine does not keep calls on the single thread.
 const POOL_THREADS: u64 = 4;
-/// Enough to fill a thread of each node.
+/// Enough to saturate one thread on each node.
 const CLIENTS: usize = 48;
 
 fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
@@ -21,19 +21,19 @@ fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
 }
 
 #[test]
-fn a_load_moves_calls_to_the_pool_and_each_counts_once() {
+fn load_moves_calls_to_pool() {
     let flags = vec!["--set".to_owned(), format!("limits.call_threads={POOL_THREADS}")];
-    check(Options::of(3).map(|options| Options { flags, ..options }), |cluster| {
+    check(ClusterOptions::new(3).map(|options| ClusterOptions { flags, ..options }), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for name in ["first", "second"] {
             wait_until_in_use(cluster, 1)?;
             let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-            let load = Load::new("counter", nodes, CLIENTS, name);
-            let ((), tally) = load.during(|| {
+            let load = CounterLoad::new("counter", nodes, CLIENTS, name);
+            let ((), report) = load.run_during(|| {
                 wait_until_in_use(cluster, POOL_THREADS)?;
-                load.more(5, READY_MAX)
+                load.wait_for_calls(5, READY_MAX)
             })?;
-            tally.verdict()?;
+            report.verify()?;
         }
         Ok(())
     });

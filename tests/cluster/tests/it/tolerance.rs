@@ -7,12 +7,12 @@ use anyhow::{Context, Result, ensure};
 use shardloom_api::nodes::Node;
 use shardloom_api::status::{Health, Status};
 use shardloom_api::tolerance::FaultTolerance;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::capability::Capability;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::failing_sync::FailingSync;
-use shardloom_harness::means::Means;
 
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
 /// The deadline of each wait, generous for a loaded machine.
 const WAIT_MAX: Duration = Duration::from_secs(90);
@@ -20,8 +20,8 @@ const SHARDS: u32 = 8;
 /// Enough keys to reach every shard.
 const KEYS: usize = 48;
 
-fn options(nodes: usize) -> Result<Options> {
-    Ok(Options { shards: SHARDS, ..Options::of(nodes)? })
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: SHARDS, ..ClusterOptions::new(nodes)? })
 }
 
 fn zone_flags(zone: &str) -> Vec<String> {
@@ -61,14 +61,14 @@ fn member<'a>(status: &'a Status, id: &str) -> &'a Node {
 fn write_all_keys(cluster: &mut Cluster, via: usize) -> Result<()> {
     (0..KEYS).try_for_each(|key| {
         cluster.wait("a write", WAIT_MAX, |cluster| {
-            cluster.call(via, "counter", &key.to_string(), "add", b"1")?.good().map(drop)
+            cluster.call(via, "counter", &key.to_string(), "add", b"1")?.ensure_ok().map(drop)
         })
     })
 }
 
 #[test]
 fn hung_disk_fails_over() {
-    if !Means::offered(&[Means::Compiler]) {
+    if !Capability::all_available(&[Capability::Compiler]) {
         return;
     }
     check(options(3), |cluster| {
@@ -112,36 +112,39 @@ fn hung_disk_fails_over() {
 
 #[test]
 fn survives_zone_loss_after_joins_and_drain() {
-    check(options(1).map(|options| Options { first_flags: zone_flags("a"), ..options }), |cluster| {
-        cluster.deploy("counter", "counter", &[])?;
-        let second = join_zone(cluster, "a")?;
-        let in_b = join_zone(cluster, "b")?;
-        wait_for_status(cluster, in_b, "a warning about zone a", |status, tolerance| {
-            tolerance.node_failures == 1
-                && tolerance.critical_zones == ["a"]
-                && has_warning(status, "the loss of zone a would stop the cluster")
-        })?;
-        cluster.wait("the metrics", WAIT_MAX, |cluster| {
-            let text = cluster.admin(in_b, "GET", "/metrics").send()?.good()?.text();
-            for line in ["shardloom_critical_zones 1\n", "shardloom_node_failures_tolerated 1\n"] {
-                ensure!(text.contains(line), "{line} is missing");
-            }
-            Ok(())
-        })?;
+    check(
+        options(1).map(|options| ClusterOptions { bootstrap_flags: zone_flags("a"), ..options }),
+        |cluster| {
+            cluster.deploy("counter", "counter", &[])?;
+            let second = join_zone(cluster, "a")?;
+            let in_b = join_zone(cluster, "b")?;
+            wait_for_status(cluster, in_b, "a warning about zone a", |status, tolerance| {
+                tolerance.node_failures == 1
+                    && tolerance.critical_zones == ["a"]
+                    && has_warning(status, "the loss of zone a would stop the cluster")
+            })?;
+            cluster.wait("the metrics", WAIT_MAX, |cluster| {
+                let text = cluster.admin(in_b, "GET", "/metrics").send()?.ensure_ok()?.text();
+                for line in ["shardloom_critical_zones 1\n", "shardloom_node_failures_tolerated 1\n"] {
+                    ensure!(text.contains(line), "{line} is missing");
+                }
+                Ok(())
+            })?;
 
-        let third = join_zone(cluster, "a")?;
-        let in_c = join_zone(cluster, "c")?;
-        cluster.cli(&["node", "drain", &cluster.id_of(second)?, "--wait", "90"])?;
-        let id = cluster.id_of(in_c)?;
-        wait_for_status(cluster, in_b, "no critical zone", |status, tolerance| {
-            let warning = member(status, &id).removal_warning.as_deref().unwrap_or_default();
-            tolerance.critical_zones.is_empty()
-                && !has_warning(status, "zone")
-                && warning.contains("the loss of zone a")
-        })?;
-        [0, second, third].into_iter().try_for_each(|index| cluster.kill(index))?;
-        write_all_keys(cluster, in_b)
-    });
+            let third = join_zone(cluster, "a")?;
+            let in_c = join_zone(cluster, "c")?;
+            cluster.cli(&["node", "drain", &cluster.id_of(second)?, "--wait", "90"])?;
+            let id = cluster.id_of(in_c)?;
+            wait_for_status(cluster, in_b, "no critical zone", |status, tolerance| {
+                let warning = member(status, &id).removal_warning.as_deref().unwrap_or_default();
+                tolerance.critical_zones.is_empty()
+                    && !has_warning(status, "zone")
+                    && warning.contains("the loss of zone a")
+            })?;
+            [0, second, third].into_iter().try_for_each(|index| cluster.kill(index))?;
+            write_all_keys(cluster, in_b)
+        },
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Versions change under load: no call fails but for what a bad canary does, and no key sees an older version but by a rollback.
+//! Version changes under load. Only a bad canary may fail calls, and only a rollback may return a key to an
+//! older version.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -7,47 +8,49 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, check};
-use shardloom_harness::{Options, artefacts, until};
+use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use crate::paced::{CALLS_BETWEEN, CALLS_WITHIN, Heard, Step, WORKLOAD, step, under_load};
+use crate::paced_load::{
+    CALLS_BETWEEN, CALLS_TIMEOUT, CallResult, CommandSpan, WORKLOAD, run_timed, under_load,
+};
 
-fn deploy(cluster: &Cluster, flags: &[&str]) -> Result<Step> {
-    let begun = Instant::now();
+fn deploy(cluster: &Cluster, flags: &[&str]) -> Result<CommandSpan> {
+    let started = Instant::now();
     cluster.deploy("counter", WORKLOAD, flags)?;
-    let done = Instant::now();
-    println!("deploy {}: {:?}", flags.join(" "), done - begun);
-    Ok(Step { begun, done })
+    let finished = Instant::now();
+    println!("deploy {}: {:?}", flags.join(" "), finished - started);
+    Ok(CommandSpan { started, finished })
 }
 
-fn shown(cluster: &Cluster) -> Result<Value> {
+fn workload_details(cluster: &Cluster) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.cli(&["workloads", "w", "--json"])?)?)
 }
 
-/// The row of a version.
-fn row(shown: &Value, version: u64) -> Result<&Value> {
-    let rows = shown["versions"].as_array().context("no versions")?;
+/// Returns the table row of a version.
+fn row(details: &Value, version: u64) -> Result<&Value> {
+    let rows = details["versions"].as_array().context("no versions")?;
     rows.iter()
         .find(|row| row["version"] == version)
-        .with_context(|| format!("no version {version}: {shown}"))
+        .with_context(|| format!("no version {version}: {details}"))
 }
 
-fn canary_shards(shown: &Value) -> Result<BTreeSet<u64>> {
-    let shards = shown["canary"]["shards"].as_array().with_context(|| format!("no canary: {shown}"))?;
+fn canary_shards(details: &Value) -> Result<BTreeSet<u64>> {
+    let shards = details["canary"]["shards"].as_array().with_context(|| format!("no canary: {details}"))?;
     shards.iter().map(|shard| shard.as_u64().context("no number")).collect()
 }
 
 #[test]
-fn deploys_canaries_promotions_and_rollbacks_under_load_cost_no_call() {
-    check(Options::of(3), |cluster| {
+fn version_changes_fail_no_call() {
+    check(ClusterOptions::new(3), |cluster| {
         deploy(cluster, &["--config", "word=one"])?;
         let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
-        let (steps, seen) = under_load(&nodes, |progress| {
-            progress.more(CALLS_BETWEEN)?;
+        let (steps, report) = under_load(&nodes, |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
             let second = deploy(cluster, &["--config", "word=two"])?;
-            progress.more(CALLS_BETWEEN)?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
             let canary = deploy(cluster, &["--config", "word=three", "--canary", "30%"])?;
-            progress.more(CALLS_BETWEEN)?;
-            let both = shown(cluster)?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            let both = workload_details(cluster)?;
             for (version, state) in [(2, "current"), (3, "canary")] {
                 let row = row(&both, version)?;
                 ensure!(row["state"] == state && row["errors"] == 0, "{row}");
@@ -55,100 +58,107 @@ fn deploys_canaries_promotions_and_rollbacks_under_load_cost_no_call() {
             }
             let refused = cluster.cli_output(&["promote", "nothing"])?;
             ensure!(!refused.status.success(), "there is nothing to promote");
-            let promoted = step(cluster, &["promote", "w"])?;
-            progress.more(CALLS_BETWEEN)?;
-            let back = step(cluster, &["rollback", "w"])?;
-            progress.more(CALLS_BETWEEN)?;
-            let end = Step { begun: Instant::now(), done: Instant::now() };
-            Ok(([second, canary, promoted, back, end], canary_shards(&both)?))
+            let promoted = run_timed(cluster, &["promote", "w"])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            let rollback = run_timed(cluster, &["rollback", "w"])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            let end = CommandSpan { started: Instant::now(), finished: Instant::now() };
+            Ok(([second, canary, promoted, rollback, end], canary_shards(&both)?))
         })?;
-        let ([second, canary, promoted, back, end], shards) = steps;
-        seen.all_answered()?;
-        seen.verdict(&[(&back, 3, 2)])?;
-        seen.only(&[2], &second, &canary)?;
-        seen.only(&[2, 3], &canary, &promoted)?;
-        seen.only(&[3], &promoted, &back)?;
-        seen.only(&[2], &back, &end)?;
-        for (key, sights) in &seen.sights {
-            let Some(shard) = seen.shards.get(key) else { continue };
-            for sight in sights.iter().filter(|s| s.sent > canary.done && s.answered < promoted.begun) {
-                let tried = matches!(sight.heard, Heard::Version(3));
-                ensure!(tried == shards.contains(shard), "{key} on shard {shard}: {sight:?}");
+        let ([second, canary, promoted, rollback, end], shards) = steps;
+        report.check_all_answered()?;
+        report.check_versions(&[(&rollback, 3, 2)])?;
+        report.check_served_by(&[2], &second, &canary)?;
+        report.check_served_by(&[2, 3], &canary, &promoted)?;
+        report.check_served_by(&[3], &promoted, &rollback)?;
+        report.check_served_by(&[2], &rollback, &end)?;
+        for (key, samples) in &report.samples {
+            let Some(shard) = report.shards.get(key) else { continue };
+            for sample in samples.iter().filter(|s| s.sent > canary.finished && s.answered < promoted.started)
+            {
+                let on_canary = matches!(sample.result, CallResult::Version(3));
+                ensure!(on_canary == shards.contains(shard), "{key} on shard {shard}: {sample:?}");
             }
         }
-        println!("{}", seen.pauses());
+        println!("{}", report.format_pauses());
         Ok(())
     });
 }
 
 #[test]
-fn a_bad_canary_fails_on_its_shards_alone_and_is_ended_at_once() {
-    check(Options::of(3), |cluster| {
+fn bad_canary_fails_only_its_shards() {
+    check(ClusterOptions::new(3), |cluster| {
         deploy(cluster, &[])?;
         let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
-        let (steps, seen) = under_load(&nodes, |progress| {
-            progress.more(CALLS_BETWEEN)?;
-            // It may answer with one digit, and its counters have two.
+        let (steps, report) = under_load(&nodes, |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            // Its replies are limited to one digit, but the counters have two.
             let bad = deploy(cluster, &["--limit", "reply_bytes=1", "--canary", "30%"])?;
-            until("the canary to fail", CALLS_WITHIN, || {
+            until("the canary to fail", CALLS_TIMEOUT, || {
                 let failed = progress.failed.load(Ordering::Relaxed);
                 ensure!(failed >= 20, "{failed} calls have failed");
                 Ok(())
             })?;
-            let both = shown(cluster)?;
+            let both = workload_details(cluster)?;
             let (current, canary) = (row(&both, 1)?, row(&both, 2)?);
             ensure!(current["errors"] == 0 && current["calls"].as_u64() > Some(0), "{current}");
             ensure!(canary["error_rate"] == 1.0 && canary["errors"].as_u64() >= Some(20), "{canary}");
-            let ended = step(cluster, &["rollback", "w"])?;
-            progress.more(CALLS_BETWEEN)?;
-            ensure!(shown(cluster)?["canary"].is_null(), "the canary has not ended");
+            let ended = run_timed(cluster, &["rollback", "w"])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            ensure!(workload_details(cluster)?["canary"].is_null(), "the canary has not ended");
             Ok((bad, ended, canary_shards(&both)?))
         })?;
         let (bad, ended, shards) = steps;
-        seen.verdict(&[])?;
-        for (key, sights) in &seen.sights {
-            for sight in sights {
-                let Heard::Failed(code) = &sight.heard else { continue };
-                let shard = seen.shards.get(key).with_context(|| format!("{key} was never answered"))?;
-                ensure!(code == "guest-limit" && shards.contains(shard), "{key} on shard {shard}: {sight:?}");
-                ensure!(sight.answered > bad.begun && sight.sent < ended.done, "after its end: {sight:?}");
+        report.check_versions(&[])?;
+        for (key, samples) in &report.samples {
+            for sample in samples {
+                let CallResult::Failed(code) = &sample.result else { continue };
+                let shard = report.shards.get(key).with_context(|| format!("{key} was never answered"))?;
+                ensure!(
+                    code == "guest-limit" && shards.contains(shard),
+                    "{key} on shard {shard}: {sample:?}"
+                );
+                ensure!(
+                    sample.answered > bad.started && sample.sent < ended.finished,
+                    "after its end: {sample:?}"
+                );
             }
         }
-        println!("{}", seen.pauses());
+        println!("{}", report.format_pauses());
         Ok(())
     });
 }
 
 #[test]
-fn no_key_sees_an_older_version_when_its_owner_dies_in_the_midst_of_a_canary() {
-    check(Options::of(3), |cluster| {
+fn failover_during_canary_keeps_version() {
+    check(ClusterOptions::new(3), |cluster| {
         deploy(cluster, &["--config", "word=one"])?;
-        // The node that will die is called by no client: what it owns is.
+        // No client calls the victim directly, but they do call keys that it owns.
         let nodes: Vec<String> = (0..2).map(|node| cluster.url(node, "")).collect();
-        let (back, seen) = under_load(&nodes, |progress| {
-            progress.more(CALLS_BETWEEN)?;
+        let (rollback, report) = under_load(&nodes, |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
             deploy(cluster, &["--config", "word=two", "--canary", "50%"])?;
             cluster.kill(2)?;
-            progress.more(CALLS_BETWEEN)?;
-            cluster.wait_until_served(CALLS_WITHIN)?;
-            step(cluster, &["promote", "w"])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            cluster.wait_until_served(CALLS_TIMEOUT)?;
+            run_timed(cluster, &["promote", "w"])?;
             cluster.restart(2)?;
-            cluster.wait_for_members(3, CALLS_WITHIN)?;
-            progress.more(CALLS_BETWEEN)?;
-            let back = step(cluster, &["rollback", "w"])?;
-            progress.more(CALLS_BETWEEN)?;
-            Ok(back)
+            cluster.wait_for_members(3, CALLS_TIMEOUT)?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            let rollback = run_timed(cluster, &["rollback", "w"])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            Ok(rollback)
         })?;
-        seen.all_answered()?;
-        seen.verdict(&[(&back, 2, 1)])?;
-        println!("{}", seen.pauses());
+        report.check_all_answered()?;
+        report.check_versions(&[(&rollback, 2, 1)])?;
+        println!("{}", report.format_pauses());
         Ok(())
     });
 }
 
 #[test]
-fn the_same_deploy_again_is_no_version_and_a_rollback_leads_behind_it() {
-    check(Options::of(1).map(|options| Options { shards: 4, ..options }), |cluster| {
+fn identical_deploy_creates_no_version() {
+    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         let deploy = |flags: &[&str]| cluster.deploy_file(&artefacts::guest("counter")?, "w", flags);
         deploy(&["--config", "build=good"])?;
         for (flags, version) in [(&["--config", "build=bad"][..], 2), (&["--canary", "50%"], 3)] {
@@ -158,7 +168,7 @@ fn the_same_deploy_again_is_no_version_and_a_rollback_leads_behind_it() {
         }
         for version in [2, 1] {
             cluster.cli(&["rollback", "w"])?;
-            ensure!(shown(cluster)?["version"] == version);
+            ensure!(workload_details(cluster)?["version"] == version);
         }
         Ok(())
     });

@@ -1,4 +1,4 @@
-//! What released builds have left: this build opens it, restores it, and answers as they did.
+//! Checks that this build opens and restores the data of released builds, and replies as they did.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,42 +6,43 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_compatibility::{
-    COMPONENTS, Exchange, FEATURES, KEYS, UNDER_WAY, WORKLOAD, builds, carry_out, exchanges, missing, unpack,
-    verify_components, verify_features, verify_feed_resumes,
+    COMPONENTS, Exchange, FEATURES, KEYS, PENDING_WORK, WORKLOAD, builds, collect_exchanges,
+    find_regressions, unpack, verify_components, verify_features, verify_feed_resumes, verify_pending_work,
 };
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
 use shardloom_harness::network::Network;
-use shardloom_harness::process::Process;
-use shardloom_harness::{Http, Options, until};
+use shardloom_harness::process::NodeProcess;
+use shardloom_harness::{ClusterOptions, HttpClient, until};
 
-/// The data of a released cluster, opened by nodes of this build.
-struct Opened {
-    nodes: Vec<Process>,
+/// Nodes of this build that run on the data of a released cluster.
+struct RecordedCluster {
+    nodes: Vec<NodeProcess>,
     token: String,
-    http: Http,
+    http: HttpClient,
     directory: tempfile::TempDir,
     _network: Network,
 }
 
-impl Opened {
-    /// Starts a node on each data directory. All have other addresses than before, as on other machines.
-    fn of(build: &Path) -> Result<Opened> {
+impl RecordedCluster {
+    /// Starts a node on each data directory. All nodes get new addresses, as if they had moved to other
+    /// machines.
+    fn open(build: &Path) -> Result<RecordedCluster> {
         let directory = tempfile::tempdir()?;
         unpack(&build.join("nodes.tar.gz"), directory.path())?;
-        let mut network = Network::own()?;
+        let mut network = Network::loopback()?;
         let count = fs::read_dir(directory.path())?.count();
         let mut nodes = Vec::new();
         for index in 0..count {
-            nodes.push(Process::new(index, network.addresses(index)?, directory.path()));
+            nodes.push(NodeProcess::new(index, network.addresses(index)?, directory.path()));
         }
         let peers: Vec<String> = nodes.iter().map(|node| node.addresses.peer.to_string()).collect();
         for node in &mut nodes {
             node.start(&["--join".to_owned(), peers.join(",")])?;
         }
-        let token = fs::read_to_string(nodes[0].data().join("admin.token"))?.trim().to_owned();
-        Ok(Opened { nodes, token, http: Http::new(), directory, _network: network })
+        let token = fs::read_to_string(nodes[0].data_directory().join("admin.token"))?.trim().to_owned();
+        Ok(RecordedCluster { nodes, token, http: HttpClient::new(), directory, _network: network })
     }
 
     fn url(&self, node: usize) -> String {
@@ -55,12 +56,13 @@ impl Opened {
 
     fn wait(&mut self) -> Result<()> {
         until("all shards and workloads to be served", READY_MAX * 3, || {
-            self.nodes.iter_mut().try_for_each(Process::check)?;
+            self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in 0..self.nodes.len() {
-                let asked = self.http.ask("GET", format!("{}/v1/status", self.url(node))).token(&self.token);
-                let status: Value = asked.send()?.good()?.json()?;
+                let request =
+                    self.http.request("GET", format!("{}/v1/status", self.url(node))).token(&self.token);
+                let status: Value = request.send()?.ensure_ok()?.json()?;
                 ensure!(status["shards"]["served"] == status["shards"]["total"], "{}", status["shards"]);
-                let ready = self.http.ask("GET", format!("{}/readyz", self.url(node))).send()?;
+                let ready = self.http.request("GET", format!("{}/readyz", self.url(node))).send()?;
                 ensure!(ready.status == 200, "node {node} is not ready: {}", ready.text());
             }
             Ok(())
@@ -68,42 +70,42 @@ impl Opened {
     }
 }
 
-/// Runs a check of every recording.
-fn with_each(test: impl Fn(&Path) -> Result<()>) -> Result<()> {
+/// Runs a test on every recording.
+fn for_each_recording(test: impl Fn(&Path) -> Result<()>) -> Result<()> {
     let builds = builds()?;
     ensure!(!builds.is_empty(), "there is no recording");
     builds.iter().try_for_each(|build| test(build).with_context(|| build.display().to_string()))
 }
 
-/// That every key has what was written.
-fn has_all(read: impl Fn(&str) -> Result<String>) -> Result<()> {
+/// Checks that every key has its recorded value.
+fn check_all_keys(read: impl Fn(&str) -> Result<String>) -> Result<()> {
     for key in 0..KEYS {
-        let said = read(&format!("key-{key}"))?;
-        ensure!(said.trim() == key.to_string(), "key-{key} reads {said:?}");
+        let value = read(&format!("key-{key}"))?;
+        ensure!(value.trim() == key.to_string(), "key-{key} reads {value:?}");
     }
     Ok(())
 }
 
 #[test]
-fn the_data_of_released_clusters_opens_whole_and_their_requests_are_answered_as_before() -> Result<()> {
-    with_each(|build| {
-        let mut cluster = Opened::of(build)?;
-        let logs = |cluster: &Opened| {
+fn released_data_and_replies_stay_compatible() -> Result<()> {
+    for_each_recording(|build| {
+        let mut cluster = RecordedCluster::open(build)?;
+        let logs = |cluster: &RecordedCluster| {
             let logs =
                 cluster.nodes.iter().map(|node| format!("--- node {}:\n{}", node.index, node.log_tail()));
             logs.collect::<Vec<_>>().join("\n")
         };
-        let asked = cluster.wait().and_then(|()| exchanges(&cluster.url(0), &cluster.token));
-        let now = asked.with_context(|| logs(&cluster))?;
+        let result = cluster.wait().and_then(|()| collect_exchanges(&cluster.url(0), &cluster.token));
+        let now = result.with_context(|| logs(&cluster))?;
         let before: Vec<Exchange> = serde_json::from_slice(&fs::read(build.join("exchanges.json"))?)?;
         ensure!(before.len() <= now.len(), "requests are no longer made");
-        let missing: Vec<String> =
-            before.iter().zip(&now).flat_map(|(before, now)| missing(before, now)).collect();
-        ensure!(missing.is_empty(), "{}", missing.join("\n"));
+        let regressions: Vec<String> =
+            before.iter().zip(&now).flat_map(|(before, now)| find_regressions(before, now)).collect();
+        ensure!(regressions.is_empty(), "{}", regressions.join("\n"));
         let (http, url) = (&cluster.http, cluster.url(1));
-        has_all(|key| {
+        check_all_keys(|key| {
             let path = call_path(WORKLOAD, key, "get");
-            Ok(http.ask("POST", format!("{url}{path}")).send()?.good()?.text())
+            Ok(http.request("POST", format!("{url}{path}")).send()?.ensure_ok()?.text())
         })?;
         drop(cluster.directory);
         Ok(())
@@ -111,22 +113,22 @@ fn the_data_of_released_clusters_opens_whole_and_their_requests_are_answered_as_
 }
 
 #[test]
-fn the_backups_of_released_clusters_are_restored_whole() {
-    check(Options::of(1).map(|options| Options { shards: 16, ..options }), |cluster| {
-        with_each(|build| restore_whole(cluster, build))
+fn released_backups_restore() {
+    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
+        for_each_recording(|build| restore_and_verify(cluster, build))
     });
 }
 
 #[test]
-fn messages_and_timers_that_were_under_way_count_once_in_their_cluster_and_in_its_backup() -> Result<()> {
-    for recording in recorded(UNDER_WAY)? {
-        let mut opened = Opened::of(&recording)?;
-        opened.wait()?;
-        carry_out(&opened.command_line())?;
-        drop(opened);
-        check(Options::of(1).map(|options| Options { shards: 16, ..options }), |cluster| {
+fn pending_work_runs_exactly_once() -> Result<()> {
+    for recording in recorded(PENDING_WORK)? {
+        let mut upgraded = RecordedCluster::open(&recording)?;
+        upgraded.wait()?;
+        verify_pending_work(&upgraded.command_line())?;
+        drop(upgraded);
+        check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
             restore(cluster, &recording)?;
-            carry_out(&cluster.command_line())
+            verify_pending_work(&cluster.command_line())
         });
     }
     Ok(())
@@ -135,11 +137,11 @@ fn messages_and_timers_that_were_under_way_count_once_in_their_cluster_and_in_it
 #[test]
 fn feeds_timers_and_values_survive_upgrade() -> Result<()> {
     for recording in recorded(FEATURES)? {
-        let mut opened = Opened::of(&recording)?;
-        opened.wait()?;
-        let node = opened.nodes[0].addresses.http;
+        let mut upgraded = RecordedCluster::open(&recording)?;
+        upgraded.wait()?;
+        let node = upgraded.nodes[0].addresses.http;
         verify_feed_resumes(node, &recording)?;
-        verify_features(node, &opened.command_line())?;
+        verify_features(node, &upgraded.command_line())?;
     }
     Ok(())
 }
@@ -147,7 +149,7 @@ fn feeds_timers_and_values_survive_upgrade() -> Result<()> {
 #[test]
 fn timers_and_values_survive_restore() -> Result<()> {
     for recording in recorded(FEATURES)? {
-        check(Options::of(1).map(|options| Options { shards: 16, ..options }), |cluster| {
+        check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
             restore(cluster, &recording)?;
             verify_features(cluster.node(0).addresses.http, &cluster.command_line())
         });
@@ -158,12 +160,12 @@ fn timers_and_values_survive_restore() -> Result<()> {
 #[test]
 fn released_components_run() -> Result<()> {
     for archive in recorded(COMPONENTS)? {
-        check(Options::of(1), |cluster| verify_components(cluster, &archive));
+        check(ClusterOptions::new(1), |cluster| verify_components(cluster, &archive));
     }
     Ok(())
 }
 
-/// The paths of one part in all recordings that have it.
+/// Returns the path of `part` in every recording that has it.
 fn recorded(part: &str) -> Result<Vec<PathBuf>> {
     let paths: Vec<_> = builds()?.iter().map(|build| build.join(part)).filter(|path| path.exists()).collect();
     ensure!(!paths.is_empty(), "no recording has {part}");
@@ -176,14 +178,14 @@ fn restore(cluster: &Cluster, recording: &Path) -> Result<()> {
     cluster.cli(&["restore", &directory.path().join("backup").display().to_string()]).map(drop)
 }
 
-fn restore_whole(cluster: &Cluster, build: &Path) -> Result<()> {
+fn restore_and_verify(cluster: &Cluster, build: &Path) -> Result<()> {
     restore(cluster, build)?;
-    has_all(|key| Ok(cluster.call(0, WORKLOAD, key, "get", b"")?.good()?.text()))?;
-    let kept = cluster.call(0, "kv", "key-1", "get", b"")?.good()?.text();
-    ensure!(kept == "a value", "kv has {kept:?}");
-    // For the next recording.
+    check_all_keys(|key| Ok(cluster.call(0, WORKLOAD, key, "get", b"")?.ensure_ok()?.text()))?;
+    let stored = cluster.call(0, "kv", "key-1", "get", b"")?.ensure_ok()?.text();
+    ensure!(stored == "a value", "kv has {stored:?}");
+    // Clean up for the next recording.
     let deployed: Vec<Value> =
-        cluster.ask(0, "GET", "/v1/workloads").token(cluster.token()).send()?.good()?.json()?;
+        cluster.request(0, "GET", "/v1/workloads").token(cluster.token()).send()?.ensure_ok()?.json()?;
     for name in deployed.iter().filter_map(|workload| workload["name"].as_str()).chain(["gone"]) {
         cluster.cli(&["undeploy", name, "--delete-state"])?;
     }

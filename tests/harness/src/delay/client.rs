@@ -9,14 +9,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 
-use super::evidence::{Evidence, Outcome, Write};
+use super::evidence::{Evidence, ProbeWrite, WriteOutcome};
 use crate::cluster::{Cluster, READY_MAX};
-use crate::history::register::{Answer, Call};
+use crate::history::register::{RegisterAnswer, RegisterCall};
 use crate::history::{Operation, Register};
-use crate::http::{Http, Reply};
-use crate::shared::attempt::{Attempt, End};
-use crate::shared::subject::Subject;
-use crate::wait::{Hopeless, until};
+use crate::http::{HttpClient, Reply};
+use crate::shared::attempt::{Attempt, AttemptOutcome};
+use crate::shared::subject::ModelledGuest;
+use crate::wait::{FatalError, until};
 
 /// The workload that stores start times.
 const STARTS: &str = "delay-starts";
@@ -30,9 +30,6 @@ pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(15);
 const KEY_TRIES_MAX: usize = 64;
 
 /// Deploys the workloads that the probes call.
-///
-/// # Errors
-/// As [`Cluster::deploy`].
 pub fn deploy(cluster: &Cluster) -> Result<()> {
     let by_object = ["--state-scope", "object"];
     cluster.deploy("timed", STARTS, &by_object)?;
@@ -40,8 +37,8 @@ pub fn deploy(cluster: &Cluster) -> Result<()> {
 }
 
 /// A client shared by the probe threads of one run.
-pub(super) struct Client {
-    http: Http,
+pub(super) struct ProbeClient {
+    http: HttpClient,
     nodes: Vec<String>,
     key_prefix: String,
     origin: Instant,
@@ -51,10 +48,10 @@ pub(super) struct Client {
     evidence: Mutex<Evidence>,
 }
 
-impl Client {
+impl ProbeClient {
     pub(super) fn new(cluster: &Cluster, key_prefix: &str) -> Result<Self> {
         Ok(Self {
-            http: Http::new(),
+            http: HttpClient::new(),
             nodes: (0..cluster.size()).map(|node| cluster.url(node, "")).collect(),
             key_prefix: key_prefix.to_owned(),
             origin: Instant::now(),
@@ -89,7 +86,7 @@ impl Client {
     fn find_key(&self, via: usize, owner: &str, target: (&str, &str)) -> Option<String> {
         (0..KEY_TRIES_MAX).map(|_| format!("{}-{}", self.key_prefix, self.unique())).find(|key| {
             let (end, _) = self.send(via, target, key, b"", LONG_TIMEOUT);
-            matches!(end, End::Answered(reply) if reply.header("shardloom-node") == owner)
+            matches!(end, AttemptOutcome::Answered(reply) if reply.header("shardloom-node") == owner)
         })
     }
 
@@ -100,14 +97,14 @@ impl Client {
         key: &str,
         body: &[u8],
         timeout: Duration,
-    ) -> (End, Outcome) {
-        let attempt = Attempt { workload, key, method, body, idempotency: None, patience: timeout };
+    ) -> (AttemptOutcome, WriteOutcome) {
+        let attempt = Attempt { workload, key, method, body, idempotency_key: None, timeout };
         let (end, replied) = attempt.send_timed(&self.http, &self.nodes[via]);
         let outcome = match &end {
-            End::Answered(reply) if reply.status == 200 => Outcome::Acknowledged,
-            End::Answered(_) | End::NotExecuted(_) => Outcome::Rejected,
-            End::Unknown(_) if replied.is_some() => Outcome::Unknown,
-            End::Unknown(_) => Outcome::NoReply,
+            AttemptOutcome::Answered(reply) if reply.status == 200 => WriteOutcome::Acknowledged,
+            AttemptOutcome::Answered(_) | AttemptOutcome::NotExecuted(_) => WriteOutcome::Rejected,
+            AttemptOutcome::Unknown(_) if replied.is_some() => WriteOutcome::Unknown,
+            AttemptOutcome::Unknown(_) => WriteOutcome::NoReply,
         };
         (end, outcome)
     }
@@ -118,7 +115,7 @@ impl Client {
         let body = format!("{id} +{TIMER_DELAY_MS} get");
         let sent = self.now();
         let (_, outcome) = self.send(via, (STARTS, "set"), key, body.as_bytes(), timeout);
-        let write = Write { id, stores_start: true, sent, timeout, ended: self.now(), outcome };
+        let write = ProbeWrite { id, stores_start: true, sent, timeout, ended: self.now(), outcome };
         self.evidence().writes.push(write);
     }
 
@@ -126,8 +123,8 @@ impl Client {
     pub(super) fn read_starts(&self, via: usize, key: &str) -> Result<()> {
         let reply: Reply = until("the stored start times", READY_MAX, || {
             match self.send(via, (STARTS, "timers"), key, b"", LONG_TIMEOUT).0 {
-                End::Answered(reply) => reply.good(),
-                End::NotExecuted(error) | End::Unknown(error) => bail!(error),
+                AttemptOutcome::Answered(reply) => reply.ensure_ok(),
+                AttemptOutcome::NotExecuted(error) | AttemptOutcome::Unknown(error) => bail!(error),
             }
         })?;
         for line in reply.text().lines() {
@@ -140,38 +137,46 @@ impl Client {
         Ok(())
     }
 
-    /// Calls a register, and returns its answer if there is one. Written values must be [`Client::unique`].
+    /// Calls a register, and returns its answer if there is one. Written values must be
+    /// [`ProbeClient::unique`].
     pub(super) fn call(
         &self,
         via: usize,
         key: &str,
-        call: Call,
+        call: RegisterCall,
         timeout: Duration,
-    ) -> Result<Option<Answer>> {
+    ) -> Result<Option<RegisterAnswer>> {
         let (method, body) = Register::request(&call);
         let sent = self.now();
         let (end, outcome) = self.send(via, (REGISTERS, method), key, &body, timeout);
         let ended = self.now();
-        if let Call::Put(id) | Call::Cas(_, id) = call {
-            self.evidence().writes.push(Write { id, stores_start: false, sent, timeout, ended, outcome });
+        if let RegisterCall::Put(id) | RegisterCall::Cas(_, id) = call {
+            self.evidence().writes.push(ProbeWrite {
+                id,
+                stores_start: false,
+                sent,
+                timeout,
+                ended,
+                outcome,
+            });
         }
         let answer = match end {
-            End::Answered(reply) => Some(Register::read(&call, &reply)?),
-            End::Unknown(_) => None,
-            End::NotExecuted(_) => return Ok(None),
+            AttemptOutcome::Answered(reply) => Some(Register::parse_reply(&call, &reply)?),
+            AttemptOutcome::Unknown(_) => None,
+            AttemptOutcome::NotExecuted(_) => return Ok(None),
         };
         let (invoked, ended) = (sent.as_nanos() as u64, ended.as_nanos() as u64);
         let end = answer.clone().map(|answer| (ended, answer));
-        let cutoff = (outcome == Outcome::Unknown).then_some(ended);
-        self.evidence().registers.note(key, Operation { client: via, invoked, call, end, cutoff });
+        let cutoff = (outcome == WriteOutcome::Unknown).then_some(ended);
+        self.evidence().registers.record(key, Operation { client: via, invoked, call, end, cutoff });
         Ok(answer)
     }
 
     /// Reads a register, and retries until it gets an answer.
     pub(super) fn read_register(&self, via: usize, key: &str) -> Result<()> {
         until("the value of a register", READY_MAX, || {
-            let answer = self.call(via, key, Call::Get, LONG_TIMEOUT);
-            answer.map_err(|error| Hopeless(format!("{error:#}")))?.context("no answer").map(drop)
+            let answer = self.call(via, key, RegisterCall::Get, LONG_TIMEOUT);
+            answer.map_err(|error| FatalError(format!("{error:#}")))?.context("no answer").map(drop)
         })
     }
 }

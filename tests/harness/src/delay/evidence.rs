@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Serialize;
 
-use crate::history::register::Answer;
+use crate::history::register::RegisterAnswer;
 use crate::history::{History, Register};
 
 /// How far a recorded start may lie outside its allowed interval. The node starts the timeout only when it
@@ -15,9 +15,9 @@ use crate::history::{History, Register};
 /// both. The register history has no tolerance.
 pub const START_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// What the client learned about a write.
+/// The result of a write, as seen by its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum WriteOutcome {
     /// The call succeeded.
     Acknowledged,
     /// The answer was `executed: no` or `executed: rolled-back`.
@@ -30,7 +30,7 @@ pub enum Outcome {
 
 /// A call that writes a unique value.
 #[derive(Clone, Copy, Debug)]
-pub struct Write {
+pub struct ProbeWrite {
     /// The unique value.
     pub id: u64,
     /// Whether the guest stores the call's start time along with the value.
@@ -41,11 +41,10 @@ pub struct Write {
     pub timeout: Duration,
     /// When the client got the answer, or stopped waiting.
     pub ended: Duration,
-    /// What the client learned.
-    pub outcome: Outcome,
+    pub outcome: WriteOutcome,
 }
 
-impl Write {
+impl ProbeWrite {
     fn deadline(&self) -> Duration {
         self.sent + self.timeout
     }
@@ -53,7 +52,7 @@ impl Write {
 
 /// An interval during which the packets from the forwarding node to the owner were held.
 #[derive(Clone, Copy, Debug)]
-pub struct Hold {
+pub struct PacketHold {
     /// When the hold began.
     pub from: Duration,
     /// When its delivery began.
@@ -66,29 +65,28 @@ pub struct Hold {
 #[derive(Debug, Default)]
 pub struct Evidence {
     /// All writes of unique values.
-    pub writes: Vec<Write>,
+    pub writes: Vec<ProbeWrite>,
     /// The stored start times by write id, read after all packets were delivered.
     pub starts: BTreeMap<u64, Duration>,
     /// All operations on registers.
     pub registers: History<Register>,
     /// The holds of requests.
-    pub holds: Vec<Hold>,
+    pub holds: Vec<PacketHold>,
 }
 
 impl Evidence {
     /// Checks the guarantees of rule 44, and that the fault tested them.
     ///
-    /// # Errors
-    /// A rejected write took effect, a call started late, an acknowledged write is missing, a register is not
-    /// linearizable, or no call was delayed past its deadline.
-    pub fn verdict(&self) -> Result<()> {
+    /// Fails if a rejected write took effect, a call started late, an acknowledged write is missing, a
+    /// register is not linearizable, or no call was delayed past its deadline.
+    pub fn verify(&self) -> Result<()> {
         let checks = [
             self.check_effects(),
             self.writes
                 .iter()
                 .filter(|write| write.stores_start)
                 .try_for_each(|write| self.check_start(write)),
-            self.registers.strict_verdict().context("a register is not linearizable"),
+            self.registers.verify_strict().context("a register is not linearizable"),
         ];
         let violations: Vec<String> =
             checks.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
@@ -100,26 +98,29 @@ impl Evidence {
     }
 
     fn check_effects(&self) -> Result<()> {
-        let writes: BTreeMap<u64, &Write> = self.writes.iter().map(|write| (write.id, write)).collect();
+        let writes: BTreeMap<u64, &ProbeWrite> = self.writes.iter().map(|write| (write.id, write)).collect();
         for id in self.starts.keys().copied().chain(self.values_read()) {
             let write = writes.get(&id).with_context(|| format!("no client wrote the value {id}"))?;
             ensure!(
-                write.outcome != Outcome::Rejected,
+                write.outcome != WriteOutcome::Rejected,
                 "a call took effect despite `executed: no` or `rolled-back`: {write:?}"
             );
         }
         Ok(())
     }
 
-    fn check_start(&self, write: &Write) -> Result<()> {
+    fn check_start(&self, write: &ProbeWrite) -> Result<()> {
         let Some(&start) = self.starts.get(&write.id) else {
-            ensure!(write.outcome != Outcome::Acknowledged, "an acknowledged write is missing: {write:?}");
+            ensure!(
+                write.outcome != WriteOutcome::Acknowledged,
+                "an acknowledged write is missing: {write:?}"
+            );
             return Ok(());
         };
         if start > write.deadline() + START_TOLERANCE {
             bail!("a call started {:.3?} after its deadline: {write:?}", start - write.deadline());
         }
-        if write.outcome != Outcome::NoReply && start > write.ended + START_TOLERANCE {
+        if write.outcome != WriteOutcome::NoReply && start > write.ended + START_TOLERANCE {
             bail!("a call started {:.3?} after its answer: {write:?}", start - write.ended);
         }
         // A cluster clock that runs behind would hide late starts.
@@ -132,37 +133,39 @@ impl Evidence {
 
     fn values_read(&self) -> impl Iterator<Item = u64> {
         self.registers.operations().filter_map(|operation| match operation.end {
-            Some((_, Answer::Value(value))) => value,
+            Some((_, RegisterAnswer::Value(value))) => value,
             _ => None,
         })
     }
 
     /// Whether the write was forwarded into a hold that lasted long enough for a late start to be detected.
-    fn was_delayed(&self, write: &Write) -> bool {
-        let covers = |hold: &Hold| hold.from <= write.sent && write.deadline() + START_TOLERANCE < hold.until;
+    fn was_delayed(&self, write: &ProbeWrite) -> bool {
+        let covers =
+            |hold: &PacketHold| hold.from <= write.sent && write.deadline() + START_TOLERANCE < hold.until;
         write.stores_start
-            && write.outcome == Outcome::Unknown
+            && write.outcome == WriteOutcome::Unknown
             && !self.starts.contains_key(&write.id)
             && self.holds.iter().any(|hold| hold.packets > 0 && covers(hold))
     }
 
     /// Whether the write succeeded during a hold, which takes a path through a third node.
-    fn was_rerouted(&self, write: &Write) -> bool {
-        let covers = |hold: &Hold| hold.from <= write.sent && write.ended < hold.until;
-        write.stores_start && write.outcome == Outcome::Acknowledged && self.holds.iter().any(covers)
+    fn was_rerouted(&self, write: &ProbeWrite) -> bool {
+        let covers = |hold: &PacketHold| hold.from <= write.sent && write.ended < hold.until;
+        write.stores_start && write.outcome == WriteOutcome::Acknowledged && self.holds.iter().any(covers)
     }
 
     /// Counts the results.
-    pub fn summary(&self) -> Summary {
-        let count = |test: &dyn Fn(&Write) -> bool| self.writes.iter().filter(|write| test(write)).count();
-        Summary {
+    pub fn summary(&self) -> DelaySummary {
+        let count =
+            |test: &dyn Fn(&ProbeWrite) -> bool| self.writes.iter().filter(|write| test(write)).count();
+        DelaySummary {
             writes: self.writes.len(),
             delayed: count(&|write| self.was_delayed(write)),
             rerouted: count(&|write| self.was_rerouted(write)),
-            rejected: count(&|write| write.outcome == Outcome::Rejected),
+            rejected: count(&|write| write.outcome == WriteOutcome::Rejected),
             starts: self.starts.len(),
             unknown_committed: count(&|write| {
-                write.outcome == Outcome::Unknown && self.starts.contains_key(&write.id)
+                write.outcome == WriteOutcome::Unknown && self.starts.contains_key(&write.id)
             }),
             packets: self.holds.iter().map(|hold| hold.packets).sum(),
         }
@@ -171,7 +174,7 @@ impl Evidence {
 
 /// Counts for one or more runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Summary {
+pub struct DelaySummary {
     /// Writes of unique values.
     pub writes: usize,
     /// Writes that were held past their deadline and never took effect.
@@ -188,9 +191,9 @@ pub struct Summary {
     pub packets: usize,
 }
 
-impl Summary {
+impl DelaySummary {
     /// Adds the counts of another run.
-    pub fn add(&mut self, other: Summary) {
+    pub fn add(&mut self, other: DelaySummary) {
         self.writes += other.writes;
         self.delayed += other.delayed;
         self.rerouted += other.rerouted;
@@ -201,9 +204,9 @@ impl Summary {
     }
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for DelaySummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { writes, delayed, rerouted, rejected, starts, unknown_committed, packets } = self;
+        let DelaySummary { writes, delayed, rerouted, rejected, starts, unknown_committed, packets } = self;
         write!(
             f,
             "{writes} probe writes: {delayed} delayed past their deadline, {rerouted} rerouted, \

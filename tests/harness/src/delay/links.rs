@@ -18,13 +18,10 @@ pub struct Links {
 
 impl Links {
     /// Restarts each node behind a relay. Every node must have its own IP address.
-    ///
-    /// # Errors
-    /// A node does not restart, or a relay cannot bind its port.
     pub fn install(cluster: &mut Cluster) -> Result<Self> {
         let mut nodes = Vec::new();
         for node in 0..cluster.size() {
-            nodes.push((cluster.node(node).addresses.peer.ip(), Relay::before(cluster, node)?));
+            nodes.push((cluster.node(node).addresses.peer.ip(), Relay::install(cluster, node)?));
             cluster.wait_for_members(cluster.size(), READY_MAX)?;
             cluster.wait_until_served(READY_MAX)?;
         }

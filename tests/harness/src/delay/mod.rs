@@ -11,6 +11,6 @@ mod links;
 mod schedule;
 
 pub use client::deploy;
-pub use evidence::{Evidence, Hold, Outcome, START_TOLERANCE, Summary, Write};
+pub use evidence::{DelaySummary, Evidence, PacketHold, ProbeWrite, START_TOLERANCE, WriteOutcome};
 pub use links::Links;
 pub use schedule::inject;

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 
-use super::client::{Client, LONG_TIMEOUT};
-use super::evidence::{Evidence, Hold};
+use super::client::{LONG_TIMEOUT, ProbeClient};
+use super::evidence::{Evidence, PacketHold};
 use super::links::Links;
 use crate::cluster::{Cluster, READY_MAX};
-use crate::history::register::Call;
+use crate::history::register::RegisterCall;
 
 /// Shorter than the peers' idle timeout of 4 s, so that the receiver still accepts the late packets.
 const HOLD: Duration = Duration::from_secs(3);
@@ -27,7 +27,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long late attempts get to take effect before the results are read.
 const SETTLE: Duration = Duration::from_millis(1_500);
 
-/// Which packets are held.
+/// The direction in which packets are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// To the owner. Attempts arrive after their deadlines.
@@ -43,7 +43,7 @@ enum Phase {
 }
 
 /// The nodes and keys of one phase.
-struct Targets {
+struct ProbeTargets {
     forwarder: usize,
     owner: usize,
     start_key: String,
@@ -52,13 +52,10 @@ struct Targets {
 }
 
 /// Delays the links between `nodes` in every phase, and returns the results of the probes. `nodes` must list
-/// at least two followers. `name` must be unique in the cluster.
-///
-/// # Errors
-/// None of the nodes owns a shard, or the results cannot be read.
+/// at least two followers, one of which owns a shard. `name` must be unique in the cluster.
 pub fn inject(cluster: &Cluster, links: &Links, nodes: &[usize], name: &str, seed: u64) -> Result<Evidence> {
     ensure!(nodes.len() >= 2, "a link needs two nodes, but got {nodes:?}");
-    let client = Client::new(cluster, name)?;
+    let client = ProbeClient::new(cluster, name)?;
     let mut nodes = nodes.to_vec();
     let first = seed as usize % nodes.len();
     nodes.rotate_left(first);
@@ -69,7 +66,7 @@ pub fn inject(cluster: &Cluster, links: &Links, nodes: &[usize], name: &str, see
         thread::sleep(SETTLE);
         used.push(targets);
     }
-    for Targets { owner, start_key, put_key, cas_key, .. } in &used {
+    for ProbeTargets { owner, start_key, put_key, cas_key, .. } in &used {
         client.read_starts(*owner, start_key)?;
         client.read_register(*owner, put_key)?;
         client.read_register(*owner, cas_key)?;
@@ -78,23 +75,23 @@ pub fn inject(cluster: &Cluster, links: &Links, nodes: &[usize], name: &str, see
 }
 
 /// Picks the first node that owns shards as the owner, and the next one as the forwarding node.
-fn select(cluster: &Cluster, client: &Client, nodes: &[usize]) -> Result<Targets> {
+fn select(cluster: &Cluster, client: &ProbeClient, nodes: &[usize]) -> Result<ProbeTargets> {
     for (index, &owner) in nodes.iter().enumerate() {
         let (forwarder, id) = (nodes[(index + 1) % nodes.len()], cluster.id_of(owner)?);
         if let Some(start_key) = client.start_key(forwarder, &id)
             && let Some(put_key) = client.register_key(forwarder, &id)
             && let Some(cas_key) = client.register_key(forwarder, &id)
         {
-            return Ok(Targets { forwarder, owner, start_key, put_key, cas_key });
+            return Ok(ProbeTargets { forwarder, owner, start_key, put_key, cas_key });
         }
     }
     bail!("none of the nodes {nodes:?} owns a shard")
 }
 
-fn run_phase(client: &Client, links: &Links, phase: Phase, targets: &Targets) -> Result<()> {
-    let &Targets { forwarder, owner, ref start_key, ref put_key, ref cas_key } = targets;
+fn run_phase(client: &ProbeClient, links: &Links, phase: Phase, targets: &ProbeTargets) -> Result<()> {
+    let &ProbeTargets { forwarder, owner, ref start_key, ref put_key, ref cas_key } = targets;
     client.store_start(forwarder, start_key, LONG_TIMEOUT);
-    client.call(owner, cas_key, Call::Put(client.unique()), LONG_TIMEOUT)?;
+    client.call(owner, cas_key, RegisterCall::Put(client.unique()), LONG_TIMEOUT)?;
 
     if phase != Phase::Requests {
         links.hold(owner, forwarder);
@@ -114,14 +111,14 @@ fn run_phase(client: &Client, links: &Links, phase: Phase, targets: &Targets) ->
         let registers = [
             scope.spawn(|| {
                 // If this call is rejected, a late attempt would succeed on the empty register.
-                client.call(forwarder, cas_key, Call::Cas(None, client.unique()), LONG_TIMEOUT)?;
-                client.call(owner, cas_key, Call::Delete, LONG_TIMEOUT)
+                client.call(forwarder, cas_key, RegisterCall::Cas(None, client.unique()), LONG_TIMEOUT)?;
+                client.call(owner, cas_key, RegisterCall::Delete, LONG_TIMEOUT)
             }),
             scope.spawn(|| {
                 // A late attempt of the first write would overwrite the second.
-                client.call(forwarder, put_key, Call::Put(client.unique()), SHORT_TIMEOUTS[1])?;
-                client.call(owner, put_key, Call::Get, LONG_TIMEOUT)?;
-                client.call(owner, put_key, Call::Put(client.unique()), LONG_TIMEOUT)
+                client.call(forwarder, put_key, RegisterCall::Put(client.unique()), SHORT_TIMEOUTS[1])?;
+                client.call(owner, put_key, RegisterCall::Get, LONG_TIMEOUT)?;
+                client.call(owner, put_key, RegisterCall::Put(client.unique()), LONG_TIMEOUT)
             }),
         ];
         for timeout in SHORT_TIMEOUTS.into_iter().chain([LONG_TIMEOUT]) {
@@ -140,7 +137,7 @@ fn run_phase(client: &Client, links: &Links, phase: Phase, targets: &Targets) ->
         if phase != Phase::Replies {
             let until = client.now();
             let packets = links.release(forwarder, owner);
-            client.evidence().holds.push(Hold { from, until, packets });
+            client.evidence().holds.push(PacketHold { from, until, packets });
         }
         links.release(owner, forwarder);
         registers

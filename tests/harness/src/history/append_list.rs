@@ -1,52 +1,50 @@
-//! A list that only grows, as the guest `log` has one per key.
+//! The model of an append-only list. The guest `log` has one per key.
 
 use super::model::Model;
 
-/// Lines in order. Every line is another one, so that a duplicate shows.
+/// An ordered list of lines. Lines are unique, so that duplicates are detected.
 #[derive(Debug)]
 pub struct AppendList;
 
-/// What a client asks of a list.
+/// An operation on a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Call {
-    /// All lines.
+pub enum ListCall {
+    /// Reads all lines.
     Get,
-    /// One line more.
     Append(u64),
 }
 
-/// What a client is told.
+/// The result of an operation on a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// These are the lines.
+pub enum ListAnswer {
     Lines(Vec<u64>),
-    /// So many lines there are now.
+    /// The number of lines after an append.
     Length(usize),
 }
 
 impl Model for AppendList {
     type State = Vec<u64>;
-    type Call = Call;
-    type Answer = Answer;
+    type Call = ListCall;
+    type Answer = ListAnswer;
 
-    fn is_read(call: &Call) -> bool {
-        *call == Call::Get
+    fn is_read(call: &ListCall) -> bool {
+        *call == ListCall::Get
     }
 
-    fn may_reach(state: &Vec<u64>, answer: &Answer) -> bool {
+    fn may_reach(state: &Vec<u64>, answer: &ListAnswer) -> bool {
         match answer {
-            Answer::Lines(lines) => lines.starts_with(state),
-            Answer::Length(length) => *length > state.len(),
+            ListAnswer::Lines(lines) => lines.starts_with(state),
+            ListAnswer::Length(length) => *length > state.len(),
         }
     }
 
-    fn apply(state: &Vec<u64>, call: &Call) -> (Vec<u64>, Answer) {
+    fn apply(state: &Vec<u64>, call: &ListCall) -> (Vec<u64>, ListAnswer) {
         match *call {
-            Call::Get => (state.clone(), Answer::Lines(state.clone())),
-            Call::Append(line) => {
+            ListCall::Get => (state.clone(), ListAnswer::Lines(state.clone())),
+            ListCall::Append(line) => {
                 let lines = [state.as_slice(), &[line]].concat();
                 let length = lines.len();
-                (lines, Answer::Length(length))
+                (lines, ListAnswer::Length(length))
             }
         }
     }

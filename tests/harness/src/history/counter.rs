@@ -1,41 +1,40 @@
-//! A total, as the guest `counter` has one per key.
+//! The model of a counter. The guest `counter` has one per key.
 
 use super::model::Model;
 
-/// A total that grows by what is added. An addition that is made again under the same idempotency key is one operation.
+/// A counter that only increases. All retries of an addition under one idempotency key count as one
+/// operation.
 #[derive(Debug)]
 pub struct Counter;
 
-/// What a client asks of a counter.
+/// An operation on a counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Call {
-    /// The total.
+pub enum CounterCall {
     Get,
-    /// So much more.
     Add(u64),
 }
 
-/// The total, after the call.
+/// The counter's value after the call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Total(pub u64);
 
 impl Model for Counter {
     type State = u64;
-    type Call = Call;
+    type Call = CounterCall;
     type Answer = Total;
 
-    fn is_read(call: &Call) -> bool {
-        *call == Call::Get
+    fn is_read(call: &CounterCall) -> bool {
+        *call == CounterCall::Get
     }
 
     fn may_reach(state: &u64, total: &Total) -> bool {
         total.0 >= *state
     }
 
-    fn apply(state: &u64, call: &Call) -> (u64, Total) {
+    fn apply(state: &u64, call: &CounterCall) -> (u64, Total) {
         let total = match *call {
-            Call::Get => *state,
-            Call::Add(amount) => state + amount,
+            CounterCall::Get => *state,
+            CounterCall::Add(amount) => state + amount,
         };
         (total, Total(total))
     }

@@ -1,10 +1,10 @@
-//! The operations on many objects of one kind: what one client did to one key says nothing about another key, so each is judged alone.
+//! Operations on many objects of one model. Keys are independent, so each is checked separately.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 
-use super::linearize::{Refuted, linearize, linearize_strict};
+use super::linearize::{LinearizeError, linearize, linearize_strict};
 use super::model::{Model, Operation};
 
 /// Operations by key.
@@ -20,51 +20,43 @@ impl<M: Model> Default for History<M> {
 }
 
 impl<M: Model> History<M> {
-    /// Takes note of an operation.
-    pub fn note(&mut self, key: &str, operation: Operation<M>) {
+    pub fn record(&mut self, key: &str, operation: Operation<M>) {
         match self.keys.get_mut(key) {
             Some(operations) => operations.push(operation),
             None => drop(self.keys.insert(key.to_owned(), vec![operation])),
         }
     }
 
-    /// Adds what another client has noted.
-    pub fn join(&mut self, other: Self) {
+    /// Adds another client's operations.
+    pub fn merge(&mut self, other: Self) {
         for (key, operations) in other.keys {
             self.keys.entry(key).or_default().extend(operations);
         }
     }
 
-    /// The keys that were used.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.keys.keys().map(String::as_str)
     }
 
-    /// All operations.
     pub fn operations(&self) -> impl Iterator<Item = &Operation<M>> {
         self.keys.values().flatten()
     }
 
-    /// Whether every key's operations have an order.
-    ///
-    /// # Errors
-    /// The first key whose operations have none, and where the longest try ended.
-    pub fn verdict(&self) -> Result<()> {
+    /// Checks that every key's operations are linearizable. The error names the first key that fails, and
+    /// shows where the search got stuck.
+    pub fn verify(&self) -> Result<()> {
         self.check(linearize)
     }
 
-    /// Like [`History::verdict`], but also enforces the cutoffs of pending operations.
-    ///
-    /// # Errors
-    /// The first key whose operations have no valid order.
-    pub fn strict_verdict(&self) -> Result<()> {
+    /// Like [`History::verify`], but also enforces the cutoffs of pending operations.
+    pub fn verify_strict(&self) -> Result<()> {
         self.check(linearize_strict)
     }
 
-    fn check(&self, search: fn(&[Operation<M>]) -> Result<(), Refuted>) -> Result<()> {
+    fn check(&self, search: fn(&[Operation<M>]) -> Result<(), LinearizeError>) -> Result<()> {
         for (key, operations) in &self.keys {
-            if let Err(refuted) = search(operations) {
-                bail!("key {key:?}: {refuted}");
+            if let Err(error) = search(operations) {
+                bail!("key {key:?}: {error}");
             }
         }
         Ok(())

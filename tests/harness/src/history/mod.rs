@@ -1,9 +1,9 @@
-//! What clients asked and were told, and whether an order of it exists that one correct object would have given.
+//! Histories of client operations, and a linearizability checker for them.
 //!
-//! - [`model`]: what an object is, and one operation on it as a client saw it.
-//! - [`register`], [`append_list`], [`counter`]: the three objects.
-//! - [`mod@linearize`]: the search for an order of one key's operations.
-//! - [`keyed`]: operations by key, each key judged for itself.
+//! - [`model`]: the sequential specification of an object, and an operation as seen by a client.
+//! - [`register`], [`append_list`], [`counter`]: the three models.
+//! - [`mod@linearize`]: the search for a linearization of one key's operations.
+//! - [`keyed`]: operations grouped by key. Each key is checked separately.
 
 pub mod append_list;
 pub mod counter;
@@ -15,6 +15,6 @@ pub mod register;
 pub use append_list::AppendList;
 pub use counter::Counter;
 pub use keyed::History;
-pub use linearize::{Refuted, linearize, linearize_strict};
+pub use linearize::{LinearizeError, linearize, linearize_strict};
 pub use model::{Model, Operation};
 pub use register::Register;

@@ -1,38 +1,38 @@
-//! An object as a pure function, and one operation on it as a client saw it.
+//! The sequential specification of an object, and an operation as seen by a client.
 
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// A kind of object: what a call does to its state, and what it is answered.
+/// The sequential specification of an object: the effect and the answer of each call.
 pub trait Model: Debug {
-    /// What the object holds; the default is what it holds at first.
+    /// The object's state. The default value is the initial state.
     type State: Clone + Debug + Default + Eq + Hash;
-    /// What a client asks.
+    /// A client's request.
     type Call: Clone + Debug;
-    /// What it is told.
+    /// The result of a call.
     type Answer: Clone + Debug + PartialEq;
 
-    /// Whether a call never changes anything.
+    /// Returns whether a call is read-only.
     fn is_read(call: &Self::Call) -> bool;
 
-    /// Whether an answer can still be given some time after this state; true where that is not known. It spares the search guesses.
+    /// Returns whether `answer` is possible at some point after `state`, or `true` if unknown. Used to prune
+    /// the search.
     fn may_reach(state: &Self::State, answer: &Self::Answer) -> bool;
 
-    /// Carries out a call: the state after it, and its answer.
+    /// Executes a call, and returns the new state and the answer.
     fn apply(state: &Self::State, call: &Self::Call) -> (Self::State, Self::Answer);
 }
 
 /// One operation. Times are nanoseconds on one monotonic clock.
 #[derive(Debug)]
 pub struct Operation<M: Model> {
-    /// Which client.
     pub client: usize,
-    /// When it was asked.
+    /// The invocation time.
     pub invoked: u64,
-    /// What was asked.
     pub call: M::Call,
-    /// When the answer was there, and what it was. Without one, the operation is pending: it takes effect at any time after it was asked, or
-    /// never. One that is known not to have been carried out does not belong into a history.
+    /// The completion time and the answer. `None` means that the operation is pending: it may take effect at
+    /// any time after its invocation, or never. An operation that is known not to have executed must be left
+    /// out of the history.
     pub end: Option<(u64, M::Answer)>,
     /// When a node answered a pending operation with `executed: unknown`. No attempt may start after this
     /// time. Only [`linearize_strict`](super::linearize_strict) enforces it.

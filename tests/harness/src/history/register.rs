@@ -1,55 +1,51 @@
-//! A register with compare-and-set, as the guest `kv` has one per key.
+//! The model of a register with compare-and-set. The guest `kv` has one per key.
 
 use super::model::Model;
 
-/// A value, or none. Every write has a value of its own, so that a read tells which one it saw.
+/// An optional value. Every write uses a unique value, so a read identifies the write that it saw.
 #[derive(Debug)]
 pub struct Register;
 
-/// What a client asks of a register.
+/// An operation on a register.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Call {
-    /// The value.
+pub enum RegisterCall {
     Get,
-    /// To hold this.
     Put(u64),
-    /// To hold nothing.
     Delete,
-    /// To hold the second, if it holds the first.
+    /// Stores the second value if the register holds the first.
     Cas(Option<u64>, u64),
 }
 
-/// What a client is told.
+/// The result of an operation on a register.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// This is the value, or there is none.
+pub enum RegisterAnswer {
     Value(Option<u64>),
-    /// It is done.
+    /// The write succeeded.
     Done,
-    /// The value is another than was expected.
+    /// The current value differs from the expected one.
     Conflict,
 }
 
 impl Model for Register {
     type State = Option<u64>;
-    type Call = Call;
-    type Answer = Answer;
+    type Call = RegisterCall;
+    type Answer = RegisterAnswer;
 
-    fn is_read(call: &Call) -> bool {
-        *call == Call::Get
+    fn is_read(call: &RegisterCall) -> bool {
+        *call == RegisterCall::Get
     }
 
-    fn may_reach(_: &Option<u64>, _: &Answer) -> bool {
+    fn may_reach(_: &Option<u64>, _: &RegisterAnswer) -> bool {
         true
     }
 
-    fn apply(state: &Option<u64>, call: &Call) -> (Option<u64>, Answer) {
+    fn apply(state: &Option<u64>, call: &RegisterCall) -> (Option<u64>, RegisterAnswer) {
         match *call {
-            Call::Get => (*state, Answer::Value(*state)),
-            Call::Put(value) => (Some(value), Answer::Done),
-            Call::Delete => (None, Answer::Done),
-            Call::Cas(expected, value) if expected == *state => (Some(value), Answer::Done),
-            Call::Cas(..) => (*state, Answer::Conflict),
+            RegisterCall::Get => (*state, RegisterAnswer::Value(*state)),
+            RegisterCall::Put(value) => (Some(value), RegisterAnswer::Done),
+            RegisterCall::Delete => (None, RegisterAnswer::Done),
+            RegisterCall::Cas(expected, value) if expected == *state => (Some(value), RegisterAnswer::Done),
+            RegisterCall::Cas(..) => (*state, RegisterAnswer::Conflict),
         }
     }
 }

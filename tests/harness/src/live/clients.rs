@@ -1,4 +1,4 @@
-//! The clients of a room. They note what they see, and judge nothing.
+//! The clients of a room. They only record what they observe, and check nothing.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,206 +8,240 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::WORKLOAD;
-use super::feed::{Feed, Refused};
-use super::history::{Fate, Follower, Heard, Talk, Write};
+use super::feed::{Feed, FeedRejection};
+use super::history::{Observation, RoomWrite, RoomWriteOutcome, SocketSession, SubscriberHistory};
 use super::socket::Socket;
-use crate::http::{Http, call_path};
+use crate::http::{HttpClient, call_path};
 use crate::random::Random;
-use crate::shared::attempt::{Attempt, End};
+use crate::shared::attempt::{Attempt, AttemptOutcome};
 
-/// How long a node is given for a call or a question.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a client rests after a call, or a connection that has ended.
-const REST: Duration = Duration::from_millis(100);
-/// How often a call with an idempotency key is sent.
+/// The timeout of a call or query.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause after each call and after each closed connection.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The maximum number of attempts of a call with an idempotency key.
 const ATTEMPTS_MAX: usize = 3;
-/// How many calls in a hundred fail after they have published.
+/// The percentage of calls that fail after publishing an event.
 const FAILING_PERCENT: usize = 20;
-/// After how many events in a hundred a follower asks.
-const ASKING_PERCENT: usize = 5;
-/// How long a feed may be silent: a node sends an id every 15 s.
-const SILENCE_MAX: Duration = Duration::from_secs(35);
-/// Milliseconds for which a restless client stays, and a restless follower is away: some miss more events than are kept.
+/// The percentage of events after which a subscriber makes a query.
+const QUERY_PERCENT: usize = 5;
+/// The idle timeout of a feed. A node sends an ID every 15 s.
+const IDLE_MAX: Duration = Duration::from_secs(35);
+/// How long a churning client stays connected, and how long a churning subscriber stays away. Some absences
+/// miss more events than a room retains.
 const STAY_MS_MAX: usize = 2_000;
 const AWAY_MS: [u64; 6] = [0, 0, 200, 500, 1_000, 4_000];
-/// How many messages a talker sends at once, how often, and how many may lack their replies before it does.
+/// The size and interval of a WebSocket client's bursts, and the number of unanswered messages at which it
+/// stops sending.
 const BURST_MAX: usize = 3;
 const BURST_EVERY: Duration = Duration::from_millis(500);
 const UNANSWERED_MAX: usize = 6;
 
-/// Whether a client ends its connections by itself.
+/// Whether a client closes its own connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Habit {
+pub(super) enum ConnectionPattern {
     Steady,
-    Restless,
+    Churning,
 }
 
-/// A writer, a follower or a talker.
-pub(super) struct Client<'a> {
+/// A writer, a subscriber or a WebSocket client.
+pub(super) struct RoomClient<'a> {
     pub(super) nodes: &'a [SocketAddr],
     pub(super) room: &'a str,
-    /// Its first node. A break takes it to any.
+    /// The node to connect to. After a disconnect, the client picks a random one.
     pub(super) node: SocketAddr,
-    /// No other client of the room has it.
+    /// Unique within the room.
     pub(super) name: String,
     pub(super) random: Random,
-    pub(super) begun: Instant,
+    pub(super) started: Instant,
     pub(super) done: &'a AtomicBool,
 }
 
-impl Client<'_> {
-    /// Adds to the room through all nodes, and makes calls that fail.
-    pub(super) fn write(mut self) -> Vec<Write> {
-        let (http, mut writes) = (Http::with_connections(1), Vec::new());
+impl RoomClient<'_> {
+    /// Adds to the room's count through random nodes. Some calls fail on purpose.
+    pub(super) fn write(mut self) -> Vec<RoomWrite> {
+        let (http, mut writes) = (HttpClient::with_connections(1), Vec::new());
         while !self.is_done() {
             let body = format!("{}-{}", self.name, writes.len());
             let fails = self.random.percent(FAILING_PERCENT);
-            let fate = self.call(&http, if fails { "fail" } else { "add" }, &body);
-            writes.push(Write { body, fate: if fails { Fate::Failed } else { fate } });
-            thread::sleep(REST);
+            let outcome = self.call(&http, if fails { "fail" } else { "add" }, &body);
+            writes.push(RoomWrite { body, outcome: if fails { RoomWriteOutcome::Failed } else { outcome } });
+            thread::sleep(PAUSE);
         }
         writes
     }
 
-    /// Half of the calls are sent again, under an idempotency key: a reply that is replayed publishes nothing.
-    fn call(&mut self, http: &Http, method: &str, body: &str) -> Fate {
+    /// Makes one call. Half of the calls have an idempotency key and are retried, and a replayed reply must
+    /// not publish again.
+    fn call(&mut self, http: &HttpClient, method: &str, body: &str) -> RoomWriteOutcome {
         let (key, idempotency) = (self.room, format!("{}-{body}", self.room));
         let idempotency = self.random.percent(50).then_some(idempotency.as_str());
         let body = body.as_bytes();
-        let attempt = Attempt { workload: WORKLOAD, key, method, body, idempotency, patience: PATIENCE };
-        let mut fate = Fate::Failed;
+        let attempt = Attempt {
+            workload: WORKLOAD,
+            key,
+            method,
+            body,
+            idempotency_key: idempotency,
+            timeout: ATTEMPT_TIMEOUT,
+        };
+        let mut outcome = RoomWriteOutcome::Failed;
         for _ in 0..if idempotency.is_some() { ATTEMPTS_MAX } else { 1 } {
             match attempt.send(http, &format!("http://{}", self.random.pick(self.nodes))) {
-                End::Answered(reply) => return self.fate_by(&reply.text()),
-                End::NotExecuted(_) => {}
-                End::Unknown(_) => fate = Fate::Unknown,
+                AttemptOutcome::Answered(reply) => return self.parse_outcome(&reply.text()),
+                AttemptOutcome::NotExecuted(_) => {}
+                AttemptOutcome::Unknown(_) => outcome = RoomWriteOutcome::Unknown,
             }
         }
-        fate
+        outcome
     }
 
-    /// A reply is a count, or an error.
-    fn fate_by(&self, reply: &str) -> Fate {
-        reply.parse().map_or(Fate::Failed, |count| Fate::Counted(count, self.begun.elapsed()))
+    /// Parses a reply, which is either a count or an error.
+    fn parse_outcome(&self, reply: &str) -> RoomWriteOutcome {
+        reply.parse().map_or(RoomWriteOutcome::Failed, |count| {
+            RoomWriteOutcome::Acknowledged(count, self.started.elapsed())
+        })
     }
 
-    /// Follows the room, and comes back after each break. `place` shows the count that it has got to.
-    pub(super) fn follow(mut self, habit: Habit, place: &AtomicU64) -> Follower {
-        let mut follower = Follower { is_restless: habit == Habit::Restless, ..Follower::default() };
+    /// Subscribes to the room, and reconnects after each disconnect. Stores the latest received count in
+    /// `cursor`.
+    pub(super) fn subscribe(mut self, pattern: ConnectionPattern, cursor: &AtomicU64) -> SubscriberHistory {
+        let mut subscriber = SubscriberHistory {
+            is_churning: pattern == ConnectionPattern::Churning,
+            ..SubscriberHistory::default()
+        };
         let mut id = None;
         while !self.is_done() {
-            let rest = match self.listen(habit, &mut id, &mut follower, place) {
+            let pause = match self.listen(pattern, &mut id, &mut subscriber, cursor) {
                 Ok(()) if self.is_done() => break,
                 Ok(()) => Duration::from_millis(*self.random.pick(&AWAY_MS)),
                 Err(error) => {
-                    if let Some(Refused(words)) = error.downcast_ref() {
-                        follower.heard.push((self.begun.elapsed(), Heard::Strange(words.clone())));
+                    if let Some(FeedRejection(response)) = error.downcast_ref() {
+                        subscriber
+                            .observations
+                            .push((self.started.elapsed(), Observation::Unexpected(response.clone())));
                     }
-                    REST
+                    PAUSE
                 }
             };
-            thread::sleep(rest);
+            thread::sleep(pause);
             self.node = *self.random.pick(self.nodes);
         }
-        follower
+        subscriber
     }
 
-    /// Reads one feed, until it breaks or the follower leaves.
+    /// Reads one feed until it breaks or the subscriber leaves.
     fn listen(
         &mut self,
-        habit: Habit,
+        pattern: ConnectionPattern,
         id: &mut Option<String>,
-        follower: &mut Follower,
-        place: &AtomicU64,
+        subscriber: &mut SubscriberHistory,
+        cursor: &AtomicU64,
     ) -> Result<()> {
         let mut feed = Feed::open(self.node, self.room, id.as_deref())?;
-        let (leaves, mut last, mut returns) = (self.leaves(habit), Instant::now(), id.is_some());
-        while self.stays(leaves) && last.elapsed() < SILENCE_MAX {
+        let (leave_at, mut last, mut is_resuming) =
+            (self.pick_leave_time(pattern), Instant::now(), id.is_some());
+        while self.should_stay(leave_at) && last.elapsed() < IDLE_MAX {
             let Some(block) = feed.read()? else { continue };
             last = Instant::now();
             if block.id.is_some() {
-                follower.returns += u64::from(std::mem::take(&mut returns));
+                subscriber.resumes += u64::from(std::mem::take(&mut is_resuming));
                 *id = block.id;
             }
             if block.event.is_empty() {
                 continue;
             }
-            let heard = Heard::decode(&block.event, &block.data);
-            place.fetch_max(heard.place().unwrap_or_default(), Ordering::Relaxed);
-            follower.heard.push((self.begun.elapsed(), heard));
-            if self.random.percent(ASKING_PERCENT) {
-                // With a silent node to ask, a steady follower would be late by its own doing.
-                let node = if habit == Habit::Steady { self.node } else { *self.random.pick(self.nodes) };
-                let count = ask(node, self.room, "get").ok().and_then(|count| count.parse().ok());
-                follower.heard.extend(count.map(|count| (self.begun.elapsed(), Heard::Answer(count))));
+            let observation = Observation::decode(&block.event, &block.data);
+            cursor.fetch_max(observation.cursor().unwrap_or_default(), Ordering::Relaxed);
+            subscriber.observations.push((self.started.elapsed(), observation));
+            if self.random.percent(QUERY_PERCENT) {
+                // A steady subscriber that queried an unreachable node would delay itself.
+                let node = if pattern == ConnectionPattern::Steady {
+                    self.node
+                } else {
+                    *self.random.pick(self.nodes)
+                };
+                let count = query(node, self.room, "get").ok().and_then(|count| count.parse().ok());
+                subscriber
+                    .observations
+                    .extend(count.map(|count| (self.started.elapsed(), Observation::QueryResult(count))));
             }
         }
         Ok(())
     }
 
-    /// Opens one socket after another.
-    pub(super) fn talk(mut self, habit: Habit) -> Vec<Talk> {
-        let mut talks = Vec::new();
+    /// Opens one WebSocket after another until the load ends.
+    pub(super) fn run_sockets(mut self, pattern: ConnectionPattern) -> Vec<SocketSession> {
+        let mut sessions = Vec::new();
         while !self.is_done() {
             if let Ok(mut socket) = Socket::open(self.node, self.room, "added") {
-                let mut talk = Talk::default();
-                talk.is_broken = self.converse(habit, &mut socket, talks.len(), &mut talk).is_err();
-                if !talk.is_broken && self.random.percent(50) && socket.close().is_ok() {
-                    let end = Instant::now() + PATIENCE;
+                let mut session = SocketSession::default();
+                session.is_broken =
+                    self.run_session(pattern, &mut socket, sessions.len(), &mut session).is_err();
+                if !session.is_broken && self.random.percent(50) && socket.close().is_ok() {
+                    let end = Instant::now() + ATTEMPT_TIMEOUT;
                     while Instant::now() < end && socket.read().is_ok() {}
                 }
-                talk.ended = self.begun.elapsed();
-                talks.push(talk);
+                session.ended = self.started.elapsed();
+                sessions.push(session);
             }
-            thread::sleep(REST);
+            thread::sleep(PAUSE);
             self.node = *self.random.pick(self.nodes);
         }
-        talks
+        sessions
     }
 
-    /// Joins and sends numbered messages, until the socket breaks or the talker leaves.
-    fn converse(&mut self, habit: Habit, socket: &mut Socket, number: usize, talk: &mut Talk) -> Result<()> {
-        let (leaves, mut burst) = (self.leaves(habit), Instant::now());
-        // Each message has one reply, and the first is that to `join`.
+    /// Joins the room and sends numbered messages until the socket breaks or the client leaves.
+    fn run_session(
+        &mut self,
+        pattern: ConnectionPattern,
+        socket: &mut Socket,
+        number: usize,
+        session: &mut SocketSession,
+    ) -> Result<()> {
+        let (leave_at, mut burst) = (self.pick_leave_time(pattern), Instant::now());
+        // Each message gets one reply. The first reply is for `join`.
         let mut replies: usize = 0;
-        socket.say("join")?;
-        while self.stays(leaves) {
-            if Instant::now() >= burst && talk.messages.len() < replies + UNANSWERED_MAX {
+        socket.send("join")?;
+        while self.should_stay(leave_at) {
+            if Instant::now() >= burst && session.messages.len() < replies + UNANSWERED_MAX {
                 burst = Instant::now() + BURST_EVERY;
                 for _ in 0..=self.random.below(BURST_MAX) {
-                    let body = format!("{}-{number}-{}", self.name, talk.messages.len());
-                    talk.messages.push(Write { body: body.clone(), fate: Fate::Unknown });
-                    socket.say(&body)?;
+                    let body = format!("{}-{number}-{}", self.name, session.messages.len());
+                    session
+                        .messages
+                        .push(RoomWrite { body: body.clone(), outcome: RoomWriteOutcome::Unknown });
+                    socket.send(&body)?;
                 }
             }
             let Some(text) = socket.read()? else { continue };
             let is_event = text.starts_with(|first: char| first.is_ascii_digit()) && text.contains(' ');
-            let heard = if talk.heard.is_empty() {
-                Heard::decode("state", &text)
+            let observation = if session.observations.is_empty() {
+                Observation::decode("state", &text)
             } else if is_event {
-                Heard::decode("added", &text)
+                Observation::decode("added", &text)
             } else if replies == 0 {
-                (replies, talk.name) = (1, text.starts_with("socket ").then_some(text));
+                (replies, session.name) = (1, text.starts_with("socket ").then_some(text));
                 continue;
-            } else if let Some(message) = talk.messages.get_mut(replies - 1) {
-                (replies, message.fate) = (replies + 1, self.fate_by(&text));
+            } else if let Some(message) = session.messages.get_mut(replies - 1) {
+                (replies, message.outcome) = (replies + 1, self.parse_outcome(&text));
                 continue;
             } else {
-                Heard::Strange(format!("the reply {text} to no message"))
+                Observation::Unexpected(format!("the reply {text} to no message"))
             };
-            talk.heard.push((self.begun.elapsed(), heard));
+            session.observations.push((self.started.elapsed(), observation));
         }
         Ok(())
     }
 
-    /// When it ends a connection that it opens now.
-    fn leaves(&mut self, habit: Habit) -> Option<Instant> {
+    /// Returns when to close a connection that is opened now, or `None` for a steady client.
+    fn pick_leave_time(&mut self, pattern: ConnectionPattern) -> Option<Instant> {
         let stay = Duration::from_millis(self.random.below(STAY_MS_MAX) as u64);
-        (habit == Habit::Restless).then(|| Instant::now() + stay)
+        (pattern == ConnectionPattern::Churning).then(|| Instant::now() + stay)
     }
 
-    fn stays(&self, leaves: Option<Instant>) -> bool {
-        !self.is_done() && leaves.is_none_or(|leaves| Instant::now() < leaves)
+    fn should_stay(&self, leave_at: Option<Instant>) -> bool {
+        !self.is_done() && leave_at.is_none_or(|leave_at| Instant::now() < leave_at)
     }
 
     fn is_done(&self) -> bool {
@@ -215,8 +249,8 @@ impl Client<'_> {
     }
 }
 
-/// Puts a question to a room.
-pub(super) fn ask(node: SocketAddr, room: &str, method: &str) -> Result<String> {
+/// Sends a query to a room.
+pub(super) fn query(node: SocketAddr, room: &str, method: &str) -> Result<String> {
     let url = format!("http://{node}{}", call_path(WORKLOAD, room, method));
-    Ok(Http::new().ask("GET", url).within(PATIENCE).send()?.good()?.text())
+    Ok(HttpClient::new().request("GET", url).timeout(ATTEMPT_TIMEOUT).send()?.ensure_ok()?.text())
 }

@@ -1,4 +1,4 @@
-//! A connection that follows a room by server-sent events.
+//! A subscription to a room's feed, over server-sent events.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,86 +9,81 @@ use anyhow::{Result, ensure};
 use super::WORKLOAD;
 use crate::http::call_path;
 
-/// How long a node may take to accept a connection, or bytes.
+/// The timeout for connecting and for writing.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// How long a read waits, before its client can look at other things.
-pub(super) const READ_WAIT: Duration = Duration::from_millis(100);
+/// The read timeout. It is short, so that the client can do other work between reads.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A feed of the method `view`.
 pub struct Feed {
     stream: TcpStream,
-    /// What has come, and is no whole block yet.
-    unread: String,
+    /// Received text that does not form a complete block yet.
+    buffer: String,
     has_head: bool,
 }
 
-/// The lines up to an empty one.
+/// One server-sent event block: the lines up to an empty line.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Block {
-    /// The place behind it, if it names one.
+pub struct EventBlock {
+    /// The cursor after this block, if it has one.
     pub id: Option<String>,
-    /// The topic, or `state`; empty if it is no event.
+    /// The topic, or `state`. Empty if the block is not an event.
     pub event: String,
-    /// Its one line of data.
+    /// The single line of data.
     pub data: String,
 }
 
 impl Feed {
-    /// Asks to follow a room, behind an id if there is one.
-    ///
-    /// # Errors
-    /// The node takes no request.
+    /// Subscribes to a room, resuming after the event ID `after` if given.
     pub fn open(node: SocketAddr, room: &str, after: Option<&str>) -> Result<Self> {
         let mut stream = connect(node)?;
         let after = after.map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
         let path = call_path(WORKLOAD, room, "view");
-        // HTTP/1.0 has no chunks.
+        // HTTP/1.0 avoids chunked encoding.
         let request = format!("GET {path} HTTP/1.0\r\naccept: text/event-stream\r\n{after}\r\n");
         stream.write_all(request.as_bytes())?;
-        stream.set_read_timeout(Some(READ_WAIT))?;
-        Ok(Self { stream, unread: String::new(), has_head: false })
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        Ok(Self { stream, buffer: String::new(), has_head: false })
     }
 
-    /// The next block; none if nothing comes for a moment.
-    ///
-    /// # Errors
-    /// The feed has ended, or is [`Refused`].
-    pub fn read(&mut self) -> Result<Option<Block>> {
+    /// Returns the next block, or `None` if the read times out. Fails if the feed has ended, or with
+    /// [`FeedRejection`].
+    pub fn read(&mut self) -> Result<Option<EventBlock>> {
         loop {
             let end = if self.has_head { "\n\n" } else { "\r\n\r\n" };
-            if let Some(at) = self.unread.find(end) {
-                let lines: String = self.unread.drain(..at + end.len()).collect();
+            if let Some(at) = self.buffer.find(end) {
+                let lines: String = self.buffer.drain(..at + end.len()).collect();
                 if self.has_head {
-                    return Ok(Some(Block::decode(&lines)));
+                    return Ok(Some(EventBlock::decode(&lines)));
                 }
-                ensure!(lines.split(' ').nth(1) == Some("200"), Refused(lines + &self.unread));
+                ensure!(lines.split(' ').nth(1) == Some("200"), FeedRejection(lines + &self.buffer));
                 self.has_head = true;
                 continue;
             }
             let mut bytes = [0; 4096];
             match self.stream.read(&mut bytes) {
-                Err(error) if is_silence(&error) => return Ok(None),
+                Err(error) if is_timeout(&error) => return Ok(None),
                 read => {
                     let count = read?;
                     ensure!(count > 0, "the feed has ended");
-                    self.unread += &String::from_utf8_lossy(&bytes[..count]);
+                    self.buffer += &String::from_utf8_lossy(&bytes[..count]);
                 }
             }
         }
     }
 }
 
-/// A response with another status than 200, at which a browser gives up for good.
+/// A response with a status other than 200, after which a browser would never reconnect.
 #[derive(Debug)]
-pub struct Refused(pub String);
+pub struct FeedRejection(pub String);
 
-impl std::fmt::Display for Refused {
+impl std::fmt::Display for FeedRejection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl Block {
+impl EventBlock {
     fn decode(lines: &str) -> Self {
         let field = |name| lines.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
         let (event, data) = (field("event: ").unwrap_or_default(), field("data: ").unwrap_or_default());
@@ -103,7 +98,7 @@ pub(super) fn connect(node: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Whether a read has only waited in vain.
-pub(super) fn is_silence(error: &io::Error) -> bool {
+/// Returns whether a read merely timed out or was interrupted.
+pub(super) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted)
 }

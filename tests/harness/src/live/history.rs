@@ -1,106 +1,108 @@
-//! What the clients of one room have seen. Times count from the start of the load.
+//! The observations of one room's clients. Times count from the start of the load.
 
 use std::time::Duration;
 
-/// One room's history.
 #[derive(Debug, Default)]
-pub(super) struct History {
-    /// The calls of its writer.
-    pub(super) writes: Vec<Write>,
-    pub(super) followers: Vec<Follower>,
-    pub(super) talks: Vec<Talk>,
-    /// The room's count and its notes, when all clients have ended.
+pub(super) struct RoomHistory {
+    /// The writer's calls.
+    pub(super) writes: Vec<RoomWrite>,
+    pub(super) subscribers: Vec<SubscriberHistory>,
+    pub(super) sessions: Vec<SocketSession>,
+    /// The room's count and notes after all clients have stopped.
     pub(super) count: u64,
     pub(super) notes: Vec<String>,
 }
 
-/// A call or a message that adds 1, and publishes its body.
+/// A call or WebSocket message that increments the count and publishes its body.
 #[derive(Debug)]
-pub(super) struct Write {
-    /// No other write has it.
+pub(super) struct RoomWrite {
+    /// Unique among all writes.
     pub(super) body: String,
-    pub(super) fate: Fate,
+    pub(super) outcome: RoomWriteOutcome,
 }
 
-/// What its sender knows of a write.
+/// The result of a write, as seen by its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// The reply has named this count, at this time.
-    Counted(u64, Duration),
-    /// It has failed, or was not carried out.
+pub(super) enum RoomWriteOutcome {
+    /// The count in the reply, and the time of the reply.
+    Acknowledged(u64, Duration),
+    /// The write failed or was not executed.
     Failed,
     Unknown,
 }
 
-/// A client of feeds, over all its connections.
+/// The observations of one subscriber across all its connections.
 #[derive(Debug, Default)]
-pub(super) struct Follower {
-    pub(super) heard: Vec<(Duration, Heard)>,
-    /// Whether it leaves by itself now and then.
-    pub(super) is_restless: bool,
-    /// Feeds that it has opened with an id, and that have named a place.
-    pub(super) returns: u64,
+pub(super) struct SubscriberHistory {
+    pub(super) observations: Vec<(Duration, Observation)>,
+    /// Whether the subscriber disconnects on purpose from time to time.
+    pub(super) is_churning: bool,
+    /// The number of feeds that were opened with an event ID and then delivered a cursor.
+    pub(super) resumes: u64,
 }
 
-/// One socket.
+/// The history of one WebSocket connection.
 #[derive(Debug, Default)]
-pub(super) struct Talk {
-    /// Who the reply to `join` has said it is.
+pub(super) struct SocketSession {
+    /// The socket's name, from the reply to `join`.
     pub(super) name: Option<String>,
     /// In the order in which they were sent.
-    pub(super) messages: Vec<Write>,
-    pub(super) heard: Vec<(Duration, Heard)>,
+    pub(super) messages: Vec<RoomWrite>,
+    pub(super) observations: Vec<(Duration, Observation)>,
     pub(super) ended: Duration,
-    /// Whether it has ended against the will of its client.
+    /// Whether the socket was closed unexpectedly.
     pub(super) is_broken: bool,
 }
 
-/// What has come to a follower or a socket.
+/// An item that a subscriber or a socket received.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum Observation {
     State(u64),
     /// The count and the body of an event.
     Added(u64, String),
-    /// An event `joined` or `left`, as its line in the notes.
-    Noted(String),
-    /// The count by a question, asked behind all that came before.
-    Answer(u64),
-    /// What no room says, in words.
-    Strange(String),
+    /// A `joined` or `left` event, formatted as its line in the notes.
+    Presence(String),
+    /// The count returned by a query that was made after all earlier observations.
+    QueryResult(u64),
+    /// A description of something that a correct room never sends.
+    Unexpected(String),
 }
 
-impl Heard {
+impl Observation {
     pub(super) fn decode(event: &str, data: &str) -> Self {
         let known = match (event, data.split_once(' ')) {
-            ("state", _) => data.parse().ok().map(Heard::State),
+            ("state", _) => data.parse().ok().map(Observation::State),
             ("added", Some((count, body))) => {
-                count.parse().ok().map(|count| Heard::Added(count, body.into()))
+                count.parse().ok().map(|count| Observation::Added(count, body.into()))
             }
-            ("joined" | "left", _) => Some(Heard::Noted(format!("{event} {data}"))),
+            ("joined" | "left", _) => Some(Observation::Presence(format!("{event} {data}"))),
             _ => None,
         };
-        known.unwrap_or_else(|| Heard::Strange(format!("{event} {data}")))
+        known.unwrap_or_else(|| Observation::Unexpected(format!("{event} {data}")))
     }
 
-    /// The count up to which its client knows the room by it.
-    pub(super) fn place(&self) -> Option<u64> {
+    /// Returns the count that this observation brings the client up to, if any.
+    pub(super) fn cursor(&self) -> Option<u64> {
         match self {
-            Heard::State(count) | Heard::Added(count, _) => Some(*count),
-            Heard::Noted(_) | Heard::Answer(_) | Heard::Strange(_) => None,
+            Observation::State(count) | Observation::Added(count, _) => Some(*count),
+            Observation::Presence(_) | Observation::QueryResult(_) | Observation::Unexpected(_) => None,
         }
     }
 }
 
-impl History {
-    /// Calls and messages.
-    pub(super) fn all_writes(&self) -> impl Iterator<Item = &Write> {
-        self.writes.iter().chain(self.talks.iter().flat_map(|talk| &talk.messages))
+impl RoomHistory {
+    /// Returns all calls and WebSocket messages.
+    pub(super) fn all_writes(&self) -> impl Iterator<Item = &RoomWrite> {
+        self.writes.iter().chain(self.sessions.iter().flat_map(|session| &session.messages))
     }
 
-    /// What each follower and each socket has heard, and who that is.
-    pub(super) fn listeners(&self) -> impl Iterator<Item = (String, &[(Duration, Heard)])> {
-        let followers = self.followers.iter().enumerate();
-        let followers = followers.map(|(number, one)| (format!("follower {number}"), &one.heard[..]));
-        followers.chain(self.talks.iter().map(|talk| (format!("{:?}", talk.name), &talk.heard[..])))
+    /// Returns the name and the observations of each subscriber and socket.
+    pub(super) fn listeners(&self) -> impl Iterator<Item = (String, &[(Duration, Observation)])> {
+        let subscribers = self.subscribers.iter().enumerate();
+        let subscribers = subscribers
+            .map(|(number, subscriber)| (format!("follower {number}"), &subscriber.observations[..]));
+        subscribers.chain(
+            self.sessions.iter().map(|session| (format!("{:?}", session.name), &session.observations[..])),
+        )
     }
 }

@@ -1,22 +1,22 @@
-//! Rooms of the guest `live` that are written, followed and talked to while something happens to the nodes.
+//! A load of writers, subscribers and WebSocket clients on rooms of the guest `live`, to run during faults.
 //!
 //! - [`feed`], [`socket`]: the two kinds of connection.
-//! - [`load`]: the rooms, and when their clients begin and end.
-//! - `clients`: writers, followers and talkers.
-//! - `history`: what the clients of a room have seen, as plain data.
-//! - `verdict`: whether one correct room can have shown that.
-//! - [`figures`]: how much was seen, and how late.
+//! - [`load`]: creates the rooms, and starts and stops their clients.
+//! - `clients`: writers, subscribers and WebSocket clients.
+//! - `history`: the observations of a room's clients, as plain data.
+//! - `checker`: checks a history for consistency.
+//! - [`stats`]: event counts and delays.
 
+mod checker;
 mod clients;
 pub mod feed;
-pub mod figures;
 mod history;
 pub mod load;
 pub mod socket;
-mod verdict;
+pub mod stats;
 
-pub use figures::Followed;
 pub use load::LiveLoad;
+pub use stats::LiveStats;
 
-/// The guest, and the name that it is deployed under.
+/// The name of the guest and of its workload.
 pub const WORKLOAD: &str = "live";

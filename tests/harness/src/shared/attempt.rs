@@ -1,4 +1,4 @@
-//! One attempt at a call, and what is known after it.
+//! One attempt at a call, and its outcome.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -6,59 +6,54 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::http::call_path;
-use crate::http::{Http, Reply};
+use crate::http::{HttpClient, Reply};
 
-/// How much longer than a node a client waits for it.
+/// The extra time that the client waits beyond the call timeout.
 const SLACK: Duration = Duration::from_secs(2);
 
-/// What is known after an attempt.
+/// The outcome of an attempt.
 #[derive(Debug)]
-pub enum End {
-    /// The guest has answered, perhaps by a refusal of its own.
+pub enum AttemptOutcome {
+    /// The guest replied, possibly with an application error.
     Answered(Box<Reply>),
-    /// The call was not carried out, and never will be; in words.
+    /// The call was not executed and never will be. Holds a description of the error.
     NotExecuted(String),
-    /// It may have been carried out, or yet be; in words.
+    /// The call may have been executed, or may still be. Holds a description of the error.
     Unknown(String),
 }
 
-/// A call as it is sent.
+/// The parameters of one attempt.
 pub struct Attempt<'a> {
-    /// The workload.
     pub workload: &'a str,
-    /// The key.
     pub key: &'a str,
-    /// The method.
     pub method: &'a str,
-    /// The body.
     pub body: &'a [u8],
-    /// The idempotency key, if it has one.
-    pub idempotency: Option<&'a str>,
-    /// How long a node keeps it.
-    pub patience: Duration,
+    pub idempotency_key: Option<&'a str>,
+    /// The call timeout that the node enforces.
+    pub timeout: Duration,
 }
 
 impl Attempt<'_> {
     /// Sends the call to a node.
-    pub fn send(&self, http: &Http, node: &str) -> End {
+    pub fn send(&self, http: &HttpClient, node: &str) -> AttemptOutcome {
         self.send_timed(http, node).0
     }
 
     /// Like [`Attempt::send`]. Also returns when the node's reply arrived, if there was one.
-    pub fn send_timed(&self, http: &Http, node: &str) -> (End, Option<Instant>) {
+    pub fn send_timed(&self, http: &HttpClient, node: &str) -> (AttemptOutcome, Option<Instant>) {
         let path = call_path(self.workload, self.key, self.method);
-        let mut ask = http.ask("POST", format!("{node}{path}")).body(self.body);
-        ask = ask.header("shardloom-timeout-ms", &self.patience.as_millis().to_string());
-        if let Some(key) = self.idempotency {
-            ask = ask.header("idempotency-key", key);
+        let mut request = http.request("POST", format!("{node}{path}")).body(self.body);
+        request = request.header("shardloom-timeout-ms", &self.timeout.as_millis().to_string());
+        if let Some(key) = self.idempotency_key {
+            request = request.header("idempotency-key", key);
         }
-        match ask.within(self.patience + SLACK).send() {
+        match request.timeout(self.timeout + SLACK).send() {
             Ok(reply) => {
-                let answered = reply.answered;
-                (sort(reply), Some(answered))
+                let answered = reply.received;
+                (classify(reply), Some(answered))
             }
             Err(error) => {
-                // Whoever takes no connection has got no call.
+                // A refused connection means that the node never received the call.
                 let refused = |cause: &(dyn std::error::Error + 'static)| {
                     let own = cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
                     let inner = match cause.downcast_ref::<ureq::Error>() {
@@ -67,21 +62,28 @@ impl Attempt<'_> {
                     };
                     own.or(inner) == Some(ErrorKind::ConnectionRefused)
                 };
-                let words = format!("{} {} through {node}: {error:#}", self.method, self.key);
-                (if error.chain().any(refused) { End::NotExecuted(words) } else { End::Unknown(words) }, None)
+                let error_text = format!("{} {} through {node}: {error:#}", self.method, self.key);
+                (
+                    if error.chain().any(refused) {
+                        AttemptOutcome::NotExecuted(error_text)
+                    } else {
+                        AttemptOutcome::Unknown(error_text)
+                    },
+                    None,
+                )
             }
         }
     }
 }
 
-fn sort(reply: Reply) -> End {
+fn classify(reply: Reply) -> AttemptOutcome {
     if reply.status == 200 || matches!(reply.code().as_str(), "not-found" | "conflict") {
-        return End::Answered(Box::new(reply));
+        return AttemptOutcome::Answered(Box::new(reply));
     }
     let executed = reply.json::<Value>().ok().and_then(|body| body["executed"].as_str().map(str::to_owned));
-    let words = format!("{} {}", reply.status, reply.text());
+    let error_text = format!("{} {}", reply.status, reply.text());
     match executed.as_deref() {
-        Some("no" | "rolled-back") => End::NotExecuted(words),
-        _ => End::Unknown(words),
+        Some("no" | "rolled-back") => AttemptOutcome::NotExecuted(error_text),
+        _ => AttemptOutcome::Unknown(error_text),
     }
 }

@@ -1,8 +1,9 @@
-//! Clients that read and write shared objects while something happens to the nodes.
+//! Clients that read and write shared objects during faults.
 //!
-//! Some clients talk to nodes that nothing happens to, and every call of theirs must be answered. The others talk to the nodes that are hurt: they
-//! wait a short time, and go on with another call, so that some of their calls are carried out long after they have given up. Only an addition is
-//! made again, under the same idempotency key and through any node, until it has an answer.
+//! Some clients call healthy nodes, and each of their calls must be answered. The others call the faulty
+//! nodes. They use a short timeout and then move on, so some of their calls execute long after they have
+//! timed out. Only additions are retried, under the same idempotency key and through any node, until they get
+//! a reply.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,54 +12,53 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-use super::attempt::{Attempt, End};
-use super::record::Record;
-use super::subject::Subject;
+use super::attempt::{Attempt, AttemptOutcome};
+use super::record::SharedReport;
+use super::subject::ModelledGuest;
 use crate::cluster::Cluster;
 use crate::history::{AppendList, Counter, History, Operation, Register};
 use crate::history::{append_list, counter, register};
-use crate::http::{Http, Reply};
+use crate::http::{HttpClient, Reply};
 use crate::random::Random;
 
-/// The most clients: each is a source of operations without an answer, and the search for an order grows with those.
+/// The maximum number of clients. Each adds pending operations, which make the linearizability search more
+/// expensive.
 pub const CLIENTS_MAX: usize = 8;
-/// Keys of each kind: few enough that the clients meet, and enough to be on shards of every node.
+/// Keys per model: few enough that clients contend, and enough to cover shards on every node.
 const KEYS: usize = 16;
-/// Lines of a list; then its place is taken by a new one, so that answers stay small.
+/// The length at which a list is replaced by a new one, so that replies stay small.
 const LINES_MAX: usize = 300;
-/// How long a node that must answer keeps a call, whatever happens to the owner.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// How long one that is hurt is given.
-const PATIENCE_HURT: Duration = Duration::from_secs(3);
-/// How long an addition is made again.
-const AGAIN_MAX: Duration = Duration::from_secs(90);
-/// How long a client rests when a call has failed: a dead node fails calls faster than they are worth writing down.
-const REST: Duration = Duration::from_millis(20);
+/// The call timeout on healthy nodes. A node holds a call this long, whatever happens to the owner.
+const HEALTHY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The call timeout on faulty nodes.
+const FAULTY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long an addition is retried.
+const RETRY_MAX: Duration = Duration::from_secs(90);
+/// The pause after a failed call. Without it, a dead node would flood the record with failures.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// How the load is made.
+/// The configuration of the load on shared objects.
 pub struct SharedLoad {
-    /// Nodes through which every call must be answered; unless [`SharedLoad::hurt`] lists all.
-    pub steady: Vec<String>,
-    /// Nodes to which something happens.
-    pub hurt: Vec<String>,
-    /// How many clients, at most [`CLIENTS_MAX`]. A quarter of them talk to the hurt nodes, if there are any.
+    /// Nodes through which every call must be answered. Empty if [`SharedLoad::faulty`] lists all nodes.
+    pub healthy: Vec<String>,
+    /// Nodes that faults are injected into.
+    pub faulty: Vec<String>,
+    /// The number of clients, at most [`CLIENTS_MAX`]. A quarter of them call the faulty nodes, if there are
+    /// any.
     pub clients: usize,
-    /// Decides what is called.
+    /// The seed that selects the calls.
     pub seed: u64,
-    /// Tells the keys of this load from those of others.
+    /// A prefix that separates this load's keys from those of other loads.
     pub name: String,
-    /// How many calls have been answered so far.
-    pub made: AtomicU64,
+    /// The number of calls answered so far.
+    pub completed: AtomicU64,
 }
 
 impl SharedLoad {
     /// The workloads that must be deployed, each under the name of its guest.
     pub const WORKLOADS: [&str; 3] = [Register::WORKLOAD, AppendList::WORKLOAD, Counter::WORKLOAD];
 
-    /// Deploys them: registers keep their state by shard, lists and counters by object.
-    ///
-    /// # Errors
-    /// As [`Cluster::deploy`].
+    /// Deploys the workloads. Registers use shard scope, and lists and counters use object scope.
     pub fn deploy(cluster: &Cluster) -> Result<()> {
         let by_object = ["--state-scope", "object"];
         cluster.deploy(Register::WORKLOAD, Register::WORKLOAD, &[])?;
@@ -67,39 +67,37 @@ impl SharedLoad {
             .try_for_each(|guest| cluster.deploy(guest, guest, &by_object))
     }
 
-    /// Makes the load while `act` runs, then looks at every object once more.
-    ///
-    /// # Errors
-    /// As `act`; a client could not go on.
-    pub fn during<T>(&self, act: impl FnOnce() -> Result<T>) -> Result<(T, Record)> {
+    /// Runs the load during `action`, and then reads every object once more.
+    pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, SharedReport)> {
         ensure!((1..=CLIENTS_MAX).contains(&self.clients), "there must be 1 to {CLIENTS_MAX} clients");
-        let shared = Shared { load: self, origin: Instant::now(), values: AtomicU64::new(0), lists: lists() };
+        let shared =
+            LoadState { load: self, origin: Instant::now(), values: AtomicU64::new(0), lists: lists() };
         let done = AtomicBool::new(false);
         thread::scope(|scope| {
             let clients: Vec<_> = (0..self.clients)
                 .map(|number| {
                     let (done, shared) = (&done, &shared);
                     scope.spawn(move || {
-                        let mut client = Client::new(shared, number);
+                        let mut client = SharedClient::new(shared, number);
                         while !done.load(Ordering::Relaxed) {
-                            client.act();
+                            client.step();
                         }
                         client.record
                     })
                 })
                 .collect();
-            let acted = act();
+            let result = action();
             done.store(true, Ordering::Relaxed);
-            let mut record = Record::default();
+            let mut record = SharedReport::default();
             for client in clients {
-                record.join(client.join().map_err(|_| anyhow!("a client panicked"))?);
+                record.merge(client.join().map_err(|_| anyhow!("a client panicked"))?);
             }
-            let acted = acted?;
-            let mut last = Client::new(&shared, self.clients);
+            let result = result?;
+            let mut last = SharedClient::new(&shared, self.clients);
             last.must_answer = true;
-            last.look_at_all(&record)?;
-            record.join(last.record);
-            Ok((acted, record))
+            last.read_all(&record)?;
+            record.merge(last.record);
+            Ok((result, record))
         })
     }
 }
@@ -108,225 +106,238 @@ fn lists() -> Vec<AtomicU64> {
     (0..KEYS).map(|_| AtomicU64::new(0)).collect()
 }
 
-/// What the clients of one load share.
-struct Shared<'a> {
+/// State shared by the clients of one load.
+struct LoadState<'a> {
     load: &'a SharedLoad,
-    /// The zero of all times.
+    /// The instant from which all times are measured.
     origin: Instant,
-    /// Counts values and lines, so that no two are alike.
+    /// The source of unique values and lines.
     values: AtomicU64,
-    /// Which list stands in each place.
+    /// The number of the current list in each slot.
     lists: Vec<AtomicU64>,
 }
 
-/// What is known of a call in the end.
-enum Known<A> {
-    /// Its answer, and when it was there.
+/// The outcome of a call after all its attempts.
+enum CallOutcome<A> {
+    /// The time of the answer, and the answer.
     Answered(u64, A),
-    /// Nothing: it may have been carried out.
-    Nothing,
+    /// The call may have run, or may still run.
+    Unknown,
     /// It may have run. Nodes replied to all such attempts, so none may start after this time.
     UnknownAt(u64),
-    /// That it was not.
+    /// The call did not run.
     NotExecuted,
 }
 
-struct Client<'a> {
-    shared: &'a Shared<'a>,
+struct SharedClient<'a> {
+    shared: &'a LoadState<'a>,
     number: usize,
-    http: Http,
+    http: HttpClient,
     random: Random,
-    /// Where it calls, in turn; and where an addition is made again.
+    /// The nodes to call round-robin, and the nodes through which additions are retried.
     nodes: &'a [String],
-    others: &'a [String],
+    retry_nodes: &'a [String],
     must_answer: bool,
-    turn: usize,
-    /// What registers were seen to hold.
+    sequence: usize,
+    /// The last observed value of each register.
     seen: BTreeMap<usize, Option<u64>>,
-    record: Record,
+    record: SharedReport,
 }
 
-impl<'a> Client<'a> {
-    fn new(shared: &'a Shared<'a>, number: usize) -> Self {
+impl<'a> SharedClient<'a> {
+    fn new(shared: &'a LoadState<'a>, number: usize) -> Self {
         let load = shared.load;
-        let hurt = !load.hurt.is_empty() && number < load.clients.div_ceil(4) || load.steady.is_empty();
-        let (nodes, others) =
-            if hurt { (&load.hurt[..], &load.steady[..]) } else { (&load.steady[..], &load.hurt[..0]) };
+        let is_faulty =
+            !load.faulty.is_empty() && number < load.clients.div_ceil(4) || load.healthy.is_empty();
+        let (nodes, retry_nodes) = if is_faulty {
+            (&load.faulty[..], &load.healthy[..])
+        } else {
+            (&load.healthy[..], &load.faulty[..0])
+        };
         Self {
             shared,
             number,
-            http: Http::with_connections(1),
+            http: HttpClient::with_connections(1),
             random: Random::new(load.seed, number as u64),
             nodes,
-            others,
-            must_answer: !hurt,
-            turn: number,
+            retry_nodes,
+            must_answer: !is_faulty,
+            sequence: number,
             seen: BTreeMap::new(),
-            record: Record::default(),
+            record: SharedReport::default(),
         }
     }
 
-    fn act(&mut self) {
-        let place = self.random.below(KEYS);
+    fn step(&mut self) {
+        let slot = self.random.below(KEYS);
         match self.random.below(3) {
-            0 => self.register(place),
-            1 => self.list(place),
-            _ => self.counter(place),
+            0 => self.call_register(slot),
+            1 => self.call_list(slot),
+            _ => self.call_counter(slot),
         }
     }
 
-    fn value(&self) -> u64 {
+    fn unique_value(&self) -> u64 {
         self.shared.values.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn register(&mut self, place: usize) {
-        use register::{Answer, Call};
-        let expected = self.seen.get(&place).copied().flatten();
+    fn call_register(&mut self, slot: usize) {
+        use register::{RegisterAnswer, RegisterCall};
+        let expected = self.seen.get(&slot).copied().flatten();
         let call = match self.random.below(20) {
-            0..10 => Call::Get,
-            10..14 => Call::Put(self.value()),
-            14 => Call::Delete,
-            _ => Call::Cas(expected, self.value()),
+            0..10 => RegisterCall::Get,
+            10..14 => RegisterCall::Put(self.unique_value()),
+            14 => RegisterCall::Delete,
+            _ => RegisterCall::Cas(expected, self.unique_value()),
         };
-        let key = format!("{}-{place}", self.shared.load.name);
-        let answer = self.operate::<Register>(&key, call.clone(), |record| &mut record.registers);
+        let key = format!("{}-{slot}", self.shared.load.name);
+        let answer = self.run_operation::<Register>(&key, call.clone(), |record| &mut record.registers);
         match (answer, call) {
-            (Some(Answer::Value(value)), _) => drop(self.seen.insert(place, value)),
-            (Some(Answer::Done), Call::Put(value) | Call::Cas(_, value)) => {
-                self.seen.insert(place, Some(value));
+            (Some(RegisterAnswer::Value(value)), _) => drop(self.seen.insert(slot, value)),
+            (Some(RegisterAnswer::Done), RegisterCall::Put(value) | RegisterCall::Cas(_, value)) => {
+                self.seen.insert(slot, Some(value));
             }
-            (Some(Answer::Done), _) => drop(self.seen.insert(place, None)),
+            (Some(RegisterAnswer::Done), _) => drop(self.seen.insert(slot, None)),
             _ => {}
         }
     }
 
-    fn list(&mut self, place: usize) {
-        use append_list::{Answer, Call};
-        let newest = self.shared.lists[place].load(Ordering::Relaxed);
-        let call = if self.random.percent(50) { Call::Append(self.value()) } else { Call::Get };
-        // Full lists are read now and then: what was in them must stay.
-        let old = call == Call::Get && self.random.percent(10);
+    fn call_list(&mut self, slot: usize) {
+        use append_list::{ListAnswer, ListCall};
+        let newest = self.shared.lists[slot].load(Ordering::Relaxed);
+        let call =
+            if self.random.percent(50) { ListCall::Append(self.unique_value()) } else { ListCall::Get };
+        // Occasionally read a full list, to check that its contents persist.
+        let old = call == ListCall::Get && self.random.percent(10);
         let list = if old { self.random.below(newest as usize + 1) as u64 } else { newest };
-        let key = format!("{}-{place}-{list}", self.shared.load.name);
-        let answer = self.operate::<AppendList>(&key, call, |record| &mut record.lists);
-        if let Some(Answer::Length(LINES_MAX)) = answer {
-            self.shared.lists[place].fetch_max(list + 1, Ordering::Relaxed);
+        let key = format!("{}-{slot}-{list}", self.shared.load.name);
+        let answer = self.run_operation::<AppendList>(&key, call, |record| &mut record.lists);
+        if let Some(ListAnswer::Length(LINES_MAX)) = answer {
+            self.shared.lists[slot].fetch_max(list + 1, Ordering::Relaxed);
         }
     }
 
-    fn counter(&mut self, place: usize) {
-        use counter::Call;
+    fn call_counter(&mut self, slot: usize) {
+        use counter::CounterCall;
         let add = self.random.percent(50);
-        let call = if add { Call::Add(1 + self.random.below(1_000) as u64) } else { Call::Get };
-        let key = format!("{}-{place}", self.shared.load.name);
-        self.operate::<Counter>(&key, call, |record| &mut record.counters);
+        let call = if add { CounterCall::Add(1 + self.random.below(1_000) as u64) } else { CounterCall::Get };
+        let key = format!("{}-{slot}", self.shared.load.name);
+        self.run_operation::<Counter>(&key, call, |record| &mut record.counters);
     }
 
-    /// One operation: sent, and noted unless it is known that it was not carried out.
-    fn operate<S: Subject>(
+    /// Sends one operation, and records it unless it is known not to have executed.
+    fn run_operation<S: ModelledGuest>(
         &mut self,
         key: &str,
         call: S::Call,
-        history: fn(&mut Record) -> &mut History<S>,
+        history: fn(&mut SharedReport) -> &mut History<S>,
     ) -> Option<S::Answer> {
         let invoked = self.nanoseconds(Instant::now());
         let (end, cutoff) = match self.send::<S>(key, &call) {
-            Known::Answered(at, answer) => (Some((at, answer)), None),
-            Known::Nothing => (None, None),
-            Known::UnknownAt(at) => (None, Some(at)),
-            Known::NotExecuted => return None,
+            CallOutcome::Answered(at, answer) => (Some((at, answer)), None),
+            CallOutcome::Unknown => (None, None),
+            CallOutcome::UnknownAt(at) => (None, Some(at)),
+            CallOutcome::NotExecuted => return None,
         };
         let answer = end.as_ref().map(|(_, answer)| answer.clone());
         if answer.is_some() {
-            self.shared.load.made.fetch_add(1, Ordering::Relaxed);
+            self.shared.load.completed.fetch_add(1, Ordering::Relaxed);
             self.record.writes += u64::from(!S::is_read(&call));
         }
         let operation = Operation { client: self.number, invoked, call, end, cutoff };
-        history(&mut self.record).note(key, operation);
+        history(&mut self.record).record(key, operation);
         answer
     }
 
-    fn send<S: Subject>(&mut self, key: &str, call: &S::Call) -> Known<S::Answer> {
+    fn send<S: ModelledGuest>(&mut self, key: &str, call: &S::Call) -> CallOutcome<S::Answer> {
         let (method, body) = S::request(call);
-        let again = S::WORKLOAD == Counter::WORKLOAD && !S::is_read(call);
-        let idempotency = again.then(|| format!("{}-{}-{}", self.shared.load.name, self.number, self.turn));
+        let retries = S::WORKLOAD == Counter::WORKLOAD && !S::is_read(call);
+        let idempotency =
+            retries.then(|| format!("{}-{}-{}", self.shared.load.name, self.number, self.sequence));
         let attempt = Attempt {
             workload: S::WORKLOAD,
             key,
             method,
             body: &body,
-            idempotency: idempotency.as_deref(),
-            patience: if self.must_answer { PATIENCE } else { PATIENCE_HURT },
+            idempotency_key: idempotency.as_deref(),
+            timeout: if self.must_answer { HEALTHY_TIMEOUT } else { FAULTY_TIMEOUT },
         };
-        let begun = Instant::now();
-        let mut known = Known::NotExecuted;
+        let started = Instant::now();
+        let mut outcome = CallOutcome::NotExecuted;
         let mut nodes = self.nodes;
         loop {
-            self.turn += 1;
-            let (end, replied) = attempt.send_timed(&self.http, &nodes[self.turn % nodes.len()]);
+            self.sequence += 1;
+            let (end, replied) = attempt.send_timed(&self.http, &nodes[self.sequence % nodes.len()]);
             match end {
-                End::Answered(reply) => {
+                AttemptOutcome::Answered(reply) => {
                     if self.must_answer {
-                        self.record.slowest = self.record.slowest.max(begun.elapsed());
+                        self.record.slowest = self.record.slowest.max(started.elapsed());
                     }
-                    return self.answered::<S>(key, call, &reply);
+                    return self.handle_reply::<S>(key, call, &reply);
                 }
-                End::NotExecuted(words) => self.failed(words),
-                End::Unknown(words) => {
-                    known = match (known, replied) {
-                        (Known::Nothing, _) | (_, None) => Known::Nothing,
-                        (_, Some(at)) => Known::UnknownAt(self.nanoseconds(at)),
+                AttemptOutcome::NotExecuted(error_text) => self.handle_failure(error_text),
+                AttemptOutcome::Unknown(error_text) => {
+                    outcome = match (outcome, replied) {
+                        (CallOutcome::Unknown, _) | (_, None) => CallOutcome::Unknown,
+                        (_, Some(at)) => CallOutcome::UnknownAt(self.nanoseconds(at)),
                     };
-                    self.failed(words);
+                    self.handle_failure(error_text);
                 }
             }
-            if !again || begun.elapsed() > AGAIN_MAX {
-                return known;
+            if !retries || started.elapsed() > RETRY_MAX {
+                return outcome;
             }
-            nodes = if self.others.is_empty() { self.nodes } else { self.others };
+            nodes = if self.retry_nodes.is_empty() { self.nodes } else { self.retry_nodes };
         }
     }
 
-    fn answered<S: Subject>(&mut self, key: &str, call: &S::Call, reply: &Reply) -> Known<S::Answer> {
-        if let Err(error) = self.record.witness.note(reply) {
-            self.record.wrong.push(format!("{error:#}"));
+    fn handle_reply<S: ModelledGuest>(
+        &mut self,
+        key: &str,
+        call: &S::Call,
+        reply: &Reply,
+    ) -> CallOutcome<S::Answer> {
+        if let Err(error) = self.record.epochs.record(reply) {
+            self.record.violations.push(format!("{error:#}"));
         }
         self.record.replayed += u64::from(!reply.header("idempotent-replayed").is_empty());
-        match S::read(call, reply) {
-            Ok(answer) => Known::Answered(self.nanoseconds(reply.answered), answer),
+        match S::parse_reply(call, reply) {
+            Ok(answer) => CallOutcome::Answered(self.nanoseconds(reply.received), answer),
             Err(error) => {
-                self.record.wrong.push(format!("{call:?} of {} {key}: {error:#}", S::WORKLOAD));
-                Known::Nothing
+                self.record.violations.push(format!("{call:?} of {} {key}: {error:#}", S::WORKLOAD));
+                CallOutcome::Unknown
             }
         }
     }
 
-    fn failed(&mut self, words: String) {
+    fn handle_failure(&mut self, error_text: String) {
         if self.must_answer {
-            self.record.failures.push(words);
+            self.record.failures.push(error_text);
         }
-        thread::sleep(REST);
+        thread::sleep(RETRY_DELAY);
     }
 
     fn nanoseconds(&self, at: Instant) -> u64 {
         at.saturating_duration_since(self.shared.origin).as_nanos() as u64
     }
 
-    /// Reads every object once more: an acknowledged write that is lost shows at the latest now.
-    fn look_at_all(&mut self, record: &Record) -> Result<()> {
+    /// Reads every object once more, so that any lost write is detected.
+    fn read_all(&mut self, record: &SharedReport) -> Result<()> {
         let unread = |key: &str| format!("{key} could not be read at the end");
         for key in record.registers.keys() {
-            let call = register::Call::Get;
-            self.operate::<Register>(key, call, |record| &mut record.registers)
+            let call = register::RegisterCall::Get;
+            self.run_operation::<Register>(key, call, |record| &mut record.registers)
                 .with_context(|| unread(key))?;
         }
         for key in record.lists.keys() {
-            let call = append_list::Call::Get;
-            self.operate::<AppendList>(key, call, |record| &mut record.lists).with_context(|| unread(key))?;
+            let call = append_list::ListCall::Get;
+            self.run_operation::<AppendList>(key, call, |record| &mut record.lists)
+                .with_context(|| unread(key))?;
         }
         for key in record.counters.keys() {
-            let call = counter::Call::Get;
-            self.operate::<Counter>(key, call, |record| &mut record.counters).with_context(|| unread(key))?;
+            let call = counter::CounterCall::Get;
+            self.run_operation::<Counter>(key, call, |record| &mut record.counters)
+                .with_context(|| unread(key))?;
         }
         Ok(())
     }

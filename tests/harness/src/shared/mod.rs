@@ -1,9 +1,10 @@
-//! Objects that all clients share, written and read while something happens to the nodes, and judged by their histories.
+//! A load on objects that all clients share, to run during faults. The histories are checked for
+//! linearizability.
 //!
-//! - [`subject`]: how a guest is asked for what its model knows, and how its answers are read.
-//! - [`attempt`]: one attempt at a call, and what is known after it.
+//! - [`subject`]: maps a model's calls to requests, and replies to its answers.
+//! - [`attempt`]: one attempt at a call, and its outcome.
 //! - [`load`]: the clients.
-//! - [`record`]: what they have seen, and the verdict.
+//! - [`record`]: the recorded results and their checks.
 
 pub mod attempt;
 pub mod load;
@@ -11,4 +12,4 @@ pub mod record;
 pub mod subject;
 
 pub use load::SharedLoad;
-pub use record::Record;
+pub use record::SharedReport;

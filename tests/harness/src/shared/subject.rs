@@ -1,4 +1,4 @@
-//! The three guests as their models know them: calls into requests, replies into answers.
+//! Adapts the three guests to their models: converts calls to requests, and replies to answers.
 
 use anyhow::{Context, Result, bail};
 use serde_json::json;
@@ -9,83 +9,85 @@ use crate::history::counter::{self, Counter, Total};
 use crate::history::register::{self, Register};
 use crate::http::Reply;
 
-/// A guest that behaves as a model says.
-pub trait Subject: Model {
-    /// The guest, and the name it is deployed under.
+/// A guest that implements a model.
+pub trait ModelledGuest: Model {
+    /// The name of the guest and of its workload.
     const WORKLOAD: &'static str;
 
-    /// The method and the body of a call.
+    /// Returns the method and the body for a call.
     fn request(call: &Self::Call) -> (&'static str, Vec<u8>);
 
-    /// What a reply says: one of status 200, or the guest's own refusal.
-    ///
-    /// # Errors
-    /// If no such object can say that.
-    fn read(call: &Self::Call, reply: &Reply) -> Result<Self::Answer>;
+    /// Parses a reply with status 200 or an application error. Fails if a correct object could not have sent
+    /// it.
+    fn parse_reply(call: &Self::Call, reply: &Reply) -> Result<Self::Answer>;
 }
 
-impl Subject for Register {
+impl ModelledGuest for Register {
     const WORKLOAD: &'static str = "kv";
 
-    fn request(call: &register::Call) -> (&'static str, Vec<u8>) {
+    fn request(call: &register::RegisterCall) -> (&'static str, Vec<u8>) {
         match call {
-            register::Call::Get => ("get", Vec::new()),
-            register::Call::Put(value) => ("put", value.to_string().into_bytes()),
-            register::Call::Delete => ("delete", Vec::new()),
-            register::Call::Cas(expected, value) => {
+            register::RegisterCall::Get => ("get", Vec::new()),
+            register::RegisterCall::Put(value) => ("put", value.to_string().into_bytes()),
+            register::RegisterCall::Delete => ("delete", Vec::new()),
+            register::RegisterCall::Cas(expected, value) => {
                 let expect = expected.map(|value| value.to_string());
                 ("cas", json!({ "expect": expect, "value": value.to_string() }).to_string().into_bytes())
             }
         }
     }
 
-    fn read(call: &register::Call, reply: &Reply) -> Result<register::Answer> {
+    fn parse_reply(call: &register::RegisterCall, reply: &Reply) -> Result<register::RegisterAnswer> {
         Ok(match (call, reply.status) {
-            (register::Call::Get, 200) => register::Answer::Value(Some(number(reply.text().trim())?)),
-            (register::Call::Get, 404) => register::Answer::Value(None),
-            (register::Call::Cas(..), 409) => register::Answer::Conflict,
-            (_, 200) => register::Answer::Done,
+            (register::RegisterCall::Get, 200) => {
+                register::RegisterAnswer::Value(Some(parse_number(reply.text().trim())?))
+            }
+            (register::RegisterCall::Get, 404) => register::RegisterAnswer::Value(None),
+            (register::RegisterCall::Cas(..), 409) => register::RegisterAnswer::Conflict,
+            (_, 200) => register::RegisterAnswer::Done,
             (_, status) => bail!("{status}: {}", reply.text()),
         })
     }
 }
 
-impl Subject for AppendList {
+impl ModelledGuest for AppendList {
     const WORKLOAD: &'static str = "log";
 
-    fn request(call: &append_list::Call) -> (&'static str, Vec<u8>) {
+    fn request(call: &append_list::ListCall) -> (&'static str, Vec<u8>) {
         match call {
-            append_list::Call::Get => ("get", Vec::new()),
-            append_list::Call::Append(line) => ("append", line.to_string().into_bytes()),
+            append_list::ListCall::Get => ("get", Vec::new()),
+            append_list::ListCall::Append(line) => ("append", line.to_string().into_bytes()),
         }
     }
 
-    fn read(call: &append_list::Call, reply: &Reply) -> Result<append_list::Answer> {
-        let text = reply.clone().good()?.text();
+    fn parse_reply(call: &append_list::ListCall, reply: &Reply) -> Result<append_list::ListAnswer> {
+        let text = reply.clone().ensure_ok()?.text();
         Ok(match call {
-            append_list::Call::Get => {
-                append_list::Answer::Lines(text.lines().map(number).collect::<Result<_>>()?)
+            append_list::ListCall::Get => {
+                append_list::ListAnswer::Lines(text.lines().map(parse_number).collect::<Result<_>>()?)
             }
-            append_list::Call::Append(_) => append_list::Answer::Length(number(&text)? as usize),
+            append_list::ListCall::Append(_) => {
+                append_list::ListAnswer::Length(parse_number(&text)? as usize)
+            }
         })
     }
 }
 
-impl Subject for Counter {
+impl ModelledGuest for Counter {
     const WORKLOAD: &'static str = "counter";
 
-    fn request(call: &counter::Call) -> (&'static str, Vec<u8>) {
+    fn request(call: &counter::CounterCall) -> (&'static str, Vec<u8>) {
         match call {
-            counter::Call::Get => ("get", Vec::new()),
-            counter::Call::Add(amount) => ("add", amount.to_string().into_bytes()),
+            counter::CounterCall::Get => ("get", Vec::new()),
+            counter::CounterCall::Add(amount) => ("add", amount.to_string().into_bytes()),
         }
     }
 
-    fn read(_: &counter::Call, reply: &Reply) -> Result<Total> {
-        Ok(Total(number(&reply.clone().good()?.text())?))
+    fn parse_reply(_: &counter::CounterCall, reply: &Reply) -> Result<Total> {
+        Ok(Total(parse_number(&reply.clone().ensure_ok()?.text())?))
     }
 }
 
-fn number(text: &str) -> Result<u64> {
+fn parse_number(text: &str) -> Result<u64> {
     text.parse().with_context(|| format!("{text:?} is no number"))
 }

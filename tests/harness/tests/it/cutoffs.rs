@@ -1,25 +1,25 @@
 //! Strict linearizability: a call answered `executed: unknown` cannot start after that answer.
 
-use shardloom_harness::history::register::{Answer, Call};
-use shardloom_harness::history::{Operation, Refuted, Register, linearize, linearize_strict};
+use shardloom_harness::history::register::{RegisterAnswer, RegisterCall};
+use shardloom_harness::history::{LinearizeError, Operation, Register, linearize, linearize_strict};
 
-use crate::made::{op, pending, unknown};
+use crate::histories::{op, pending, unknown};
 
 fn read(interval: (u64, u64), value: Option<u64>) -> Operation<Register> {
-    op(9, interval, Call::Get, Answer::Value(value))
+    op(9, interval, RegisterCall::Get, RegisterAnswer::Value(value))
 }
 
 #[track_caller]
 fn assert_only_strict_rejects(operations: &[Operation<Register>]) {
     assert_eq!(linearize(operations), Ok(()));
-    assert!(matches!(linearize_strict(operations), Err(Refuted::Impossible(_))));
+    assert!(matches!(linearize_strict(operations), Err(LinearizeError::Impossible(_))));
 }
 
 #[test]
 fn unknown_write_cannot_overwrite_later_write() {
     assert_only_strict_rejects(&[
-        unknown(1, (0, 10), Call::Put(1)),
-        op(2, (20, 30), Call::Put(2), Answer::Done),
+        unknown(1, (0, 10), RegisterCall::Put(1)),
+        op(2, (20, 30), RegisterCall::Put(2), RegisterAnswer::Done),
         read((40, 50), Some(1)),
     ]);
 }
@@ -27,7 +27,7 @@ fn unknown_write_cannot_overwrite_later_write() {
 #[test]
 fn unknown_write_cannot_appear_after_later_read_missed_it() {
     assert_only_strict_rejects(&[
-        unknown(1, (0, 10), Call::Put(1)),
+        unknown(1, (0, 10), RegisterCall::Put(1)),
         read((20, 30), None),
         read((40, 50), Some(1)),
     ]);
@@ -36,8 +36,8 @@ fn unknown_write_cannot_appear_after_later_read_missed_it() {
 #[test]
 fn unknown_writes_keep_their_order() {
     assert_only_strict_rejects(&[
-        unknown(1, (0, 10), Call::Cas(Some(2), 1)),
-        unknown(1, (20, 30), Call::Put(2)),
+        unknown(1, (0, 10), RegisterCall::Cas(Some(2), 1)),
+        unknown(1, (20, 30), RegisterCall::Put(2)),
         read((5, 50), Some(1)),
     ]);
 }
@@ -45,13 +45,16 @@ fn unknown_writes_keep_their_order() {
 #[test]
 fn unknown_write_may_commit_or_vanish() {
     for value in [Some(1), None] {
-        assert_eq!(linearize_strict(&[unknown(1, (0, 10), Call::Put(1)), read((20, 30), value)]), Ok(()));
+        assert_eq!(
+            linearize_strict(&[unknown(1, (0, 10), RegisterCall::Put(1)), read((20, 30), value)]),
+            Ok(())
+        );
     }
 }
 
 #[test]
 fn write_without_reply_may_start_at_any_time() {
-    let operations = [pending(1, 0, Call::Put(1)), read((20, 30), None), read((40, 50), Some(1))];
+    let operations = [pending(1, 0, RegisterCall::Put(1)), read((20, 30), None), read((40, 50), Some(1))];
     assert_eq!(linearize_strict(&operations), Ok(()));
 }
 
@@ -59,9 +62,9 @@ fn write_without_reply_may_start_at_any_time() {
 fn search_backtracks_over_read_that_expires_unknown_write() {
     // The read also fits first, but the only valid order ends with it.
     let operations = [
-        unknown(1, (0, 10), Call::Put(1)),
-        op(2, (0, 50), Call::Cas(Some(1), 2), Answer::Done),
-        op(3, (0, 50), Call::Delete, Answer::Done),
+        unknown(1, (0, 10), RegisterCall::Put(1)),
+        op(2, (0, 50), RegisterCall::Cas(Some(1), 2), RegisterAnswer::Done),
+        op(3, (0, 50), RegisterCall::Delete, RegisterAnswer::Done),
         read((20, 30), None),
     ];
     assert_eq!(linearize_strict(&operations), Ok(()));

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use shardloom_harness::delay::{Evidence, Hold, Outcome, START_TOLERANCE, Summary, Write};
-use shardloom_harness::history::register::{Answer, Call};
+use shardloom_harness::delay::{
+    DelaySummary, Evidence, PacketHold, ProbeWrite, START_TOLERANCE, WriteOutcome,
+};
+use shardloom_harness::history::register::{RegisterAnswer, RegisterCall};
 
-use crate::made::{op, unknown};
+use crate::histories::{op, unknown};
 
 const ACKNOWLEDGED: u64 = 0;
 const DELAYED: u64 = 1;
@@ -17,21 +19,21 @@ fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-fn write(id: u64, (sent, ended): (u64, u64), timeout: u64, outcome: Outcome) -> Write {
-    Write { id, stores_start: true, sent: ms(sent), timeout: ms(timeout), ended: ms(ended), outcome }
+fn write(id: u64, (sent, ended): (u64, u64), timeout: u64, outcome: WriteOutcome) -> ProbeWrite {
+    ProbeWrite { id, stores_start: true, sent: ms(sent), timeout: ms(timeout), ended: ms(ended), outcome }
 }
 
 fn valid_run() -> Evidence {
     Evidence {
         writes: vec![
-            write(ACKNOWLEDGED, (2_000, 2_010), 400, Outcome::Acknowledged),
-            write(DELAYED, (3_100, 3_500), 400, Outcome::Unknown),
-            write(REJECTED, (3_600, 4_000), 400, Outcome::Rejected),
-            write(COMMITTED_LATE, (7_000, 7_400), 400, Outcome::Unknown),
-            write(REROUTED, (3_000, 4_500), 15_000, Outcome::Acknowledged),
+            write(ACKNOWLEDGED, (2_000, 2_010), 400, WriteOutcome::Acknowledged),
+            write(DELAYED, (3_100, 3_500), 400, WriteOutcome::Unknown),
+            write(REJECTED, (3_600, 4_000), 400, WriteOutcome::Rejected),
+            write(COMMITTED_LATE, (7_000, 7_400), 400, WriteOutcome::Unknown),
+            write(REROUTED, (3_000, 4_500), 15_000, WriteOutcome::Acknowledged),
         ],
         starts: [(ACKNOWLEDGED, ms(2_005)), (COMMITTED_LATE, ms(7_005)), (REROUTED, ms(4_490))].into(),
-        holds: vec![Hold { from: ms(3_000), until: ms(6_000), packets: 20 }],
+        holds: vec![PacketHold { from: ms(3_000), until: ms(6_000), packets: 20 }],
         ..Evidence::default()
     }
 }
@@ -40,7 +42,7 @@ fn valid_run() -> Evidence {
 fn assert_fails(expected: &str, change: impl FnOnce(&mut Evidence)) {
     let mut run = valid_run();
     change(&mut run);
-    let error = format!("{:#}", run.verdict().expect_err("the run must fail"));
+    let error = format!("{:#}", run.verify().expect_err("the run must fail"));
     assert!(error.contains(expected), "{error}");
 }
 
@@ -54,8 +56,8 @@ fn assert_start_fails(expected: &str, id: u64, start: Duration) {
 #[test]
 fn valid_run_passes() {
     let run = valid_run();
-    run.verdict().unwrap();
-    let expected = Summary {
+    run.verify().unwrap();
+    let expected = DelaySummary {
         writes: 5,
         delayed: 1,
         rerouted: 1,
@@ -76,7 +78,7 @@ fn start_after_deadline_fails() {
 fn start_within_tolerance_passes() {
     let (mut run, limit) = (valid_run(), ms(7_400) + START_TOLERANCE);
     run.starts.insert(COMMITTED_LATE, limit);
-    run.verdict().unwrap();
+    run.verify().unwrap();
     assert_start_fails("after its deadline", COMMITTED_LATE, limit + ms(1));
 }
 
@@ -103,19 +105,23 @@ fn effect_without_call_fails() {
 #[test]
 fn read_of_rolled_back_value_fails() {
     assert_fails("took effect despite", |run| {
-        run.writes.push(Write { stores_start: false, ..write(7, (3_000, 4_500), 15_000, Outcome::Rejected) });
-        run.registers.note("seat", op(0, (0, 10), Call::Cas(None, 7), Answer::Conflict));
-        run.registers.note("seat", op(0, (20, 30), Call::Get, Answer::Value(Some(7))));
+        run.writes.push(ProbeWrite {
+            stores_start: false,
+            ..write(7, (3_000, 4_500), 15_000, WriteOutcome::Rejected)
+        });
+        run.registers.record("seat", op(0, (0, 10), RegisterCall::Cas(None, 7), RegisterAnswer::Conflict));
+        run.registers.record("seat", op(0, (20, 30), RegisterCall::Get, RegisterAnswer::Value(Some(7))));
     });
 }
 
 #[test]
 fn late_register_write_fails() {
     assert_fails("not linearizable", |run| {
-        run.writes.push(Write { stores_start: false, ..write(7, (3_000, 3_400), 400, Outcome::Unknown) });
-        run.registers.note("seat", unknown(0, (0, 10), Call::Put(7)));
-        run.registers.note("seat", op(1, (20, 30), Call::Delete, Answer::Done));
-        run.registers.note("seat", op(1, (40, 50), Call::Get, Answer::Value(Some(7))));
+        run.writes
+            .push(ProbeWrite { stores_start: false, ..write(7, (3_000, 3_400), 400, WriteOutcome::Unknown) });
+        run.registers.record("seat", unknown(0, (0, 10), RegisterCall::Put(7)));
+        run.registers.record("seat", op(1, (20, 30), RegisterCall::Delete, RegisterAnswer::Done));
+        run.registers.record("seat", op(1, (40, 50), RegisterCall::Get, RegisterAnswer::Value(Some(7))));
     });
 }
 
@@ -131,7 +137,7 @@ fn run_without_delayed_call_fails() {
     assert_fails(vacuous, |run| run.holds[0].packets = 0);
     assert_fails(vacuous, |run| run.holds[0].from = ms(3_200));
     assert_fails(vacuous, |run| run.holds[0].until = ms(3_500) + START_TOLERANCE);
-    assert_fails(vacuous, |run| run.writes[DELAYED as usize].outcome = Outcome::Rejected);
+    assert_fails(vacuous, |run| run.writes[DELAYED as usize].outcome = WriteOutcome::Rejected);
     assert_start_fails(vacuous, DELAYED, ms(3_105));
 }
 

@@ -1,8 +1,8 @@
-//! The harness itself: it must find what is wrong, and nothing else.
+//! Tests of the harness's checkers. They must report every violation, and nothing else.
 
-mod agree;
 mod cutoffs;
 mod delay;
-mod made;
-mod right;
-mod wrong;
+mod differential;
+mod histories;
+mod invalid;
+mod valid;

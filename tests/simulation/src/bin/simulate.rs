@@ -1,13 +1,14 @@
-//! Runs many seeds of the cluster simulation, one seed with its trace, or the model.
+//! Runs the cluster simulation on many seeds or on one seed with a trace, or runs the model checker.
 
 use anyhow::Result;
 use clap::Parser;
 use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::Mix;
-use shardloom_simulation::rules::Without;
+use shardloom_simulation::rules::WithoutRule;
 use shardloom_simulation::{cluster, model};
 
-/// How long a random walk is: every proposal, write and crash of a world has long happened by then.
+/// The length of a random walk. All proposals, writes and crashes of a configuration happen well within this
+/// many steps.
 const WALK_STEPS_MAX: usize = 200;
 
 #[derive(Parser)]
@@ -45,7 +46,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let named = |rule: &Rule| Some(format!("{rule:?}")) == arguments.without;
-    let rules = Without(Rule::ALL.into_iter().find(named));
+    let rules = WithoutRule(Rule::ALL.into_iter().find(named));
     if arguments.without.is_some() && rules.0.is_none() {
         anyhow::bail!("no such rule; there are {:?}", Rule::ALL);
     }
@@ -87,15 +88,15 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-fn search_worlds(arguments: &Arguments, rules: Without) -> Result<()> {
+fn search_worlds(arguments: &Arguments, rules: WithoutRule) -> Result<()> {
     let wanted = |name: &str| arguments.world.as_ref().is_none_or(|world| world == name);
-    for shape in model::shapes().into_iter().filter(|shape| wanted(shape.name)) {
+    for shape in model::configs().into_iter().filter(|shape| wanted(shape.name)) {
         let start = std::time::Instant::now();
         let finding = match arguments.walks {
             Some(walks) => model::walk(&shape, rules, arguments.start, walks, WALK_STEPS_MAX),
             None => model::search(&shape, rules, arguments.states),
         };
-        let extent = if finding.whole { "all" } else { "the first" };
+        let extent = if finding.is_exhaustive { "all" } else { "the first" };
         println!(
             "{}: {extent} {} states, {} steps deep, {:.1} s",
             shape.name,
@@ -103,8 +104,8 @@ fn search_worlds(arguments: &Arguments, rules: Without) -> Result<()> {
             finding.depth,
             start.elapsed().as_secs_f32()
         );
-        if let Some((wrong, steps)) = finding.violation {
-            println!("{wrong}\n  {}", steps.join("\n  "));
+        if let Some((violation, steps)) = finding.violation {
+            println!("{violation}\n  {}", steps.join("\n  "));
             std::process::exit(1);
         }
     }

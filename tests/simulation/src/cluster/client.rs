@@ -1,36 +1,37 @@
-//! Clients that write and read, and what the shell tells them.
+//! Simulated clients that write and read, and the shell's replies to them.
 
 use shardloom_sharding::ids::{NodeId, Position, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::node::NodeEvent;
-use shardloom_sharding::requests::Past;
+use shardloom_sharding::requests::RequestStatus;
 
 use super::Mix;
-use super::doubts::{LOST_PERMILLE, Request, TAKERS};
 use super::node::{PendingRead, PendingWrite};
-use super::oracle::{Invoked, Violation};
-use super::queue::Event;
-use super::world::{MS, World};
+use super::oracle::{Invocation, Violation};
+use super::queue::ClusterEvent;
+use super::retries::{FORWARDERS, ForwardedRequest, LOST_PERMILLE};
+use super::simulation::{ClusterSimulation, MS};
 
-/// The most writes of one run to a shard; states are kept whole.
+/// The maximum number of writes per shard in a run. It is small because states hold the full history.
 const SHARD_WRITES_MAX: u64 = 150;
 
-impl World {
-    pub(super) fn client(&mut self) -> Result<(), Violation> {
-        self.queue.push(self.now + self.random.range(MS, 2 * self.setup.call_every_ms * MS), Event::Client);
+impl ClusterSimulation {
+    pub(super) fn client_step(&mut self) -> Result<(), Violation> {
+        self.queue
+            .push(self.now + self.random.range(MS, 2 * self.setup.call_every_ms * MS), ClusterEvent::Client);
         if self.setup.mix == Mix::Doubts && self.random.permille(400) {
-            return self.ask_again();
+            return self.retry_write();
         }
         let shard = ShardId(self.random.range(0, u64::from(self.setup.shards) - 1) as u32);
-        let Some(id) = self.some_owner(shard) else { return Ok(()) };
+        let Some(id) = self.pick_owner(shard) else { return Ok(()) };
         if self.random.permille(600) && self.writes < SHARD_WRITES_MAX * u64::from(self.setup.shards) {
             return self.write_call(id, shard);
         }
         self.read(id, shard)
     }
 
-    /// A node that takes calls of a shard: more than one may for a moment.
-    pub(super) fn some_owner(&mut self, shard: ShardId) -> Option<NodeId> {
+    /// Picks a node that accepts calls for a shard. Several may do so briefly.
+    pub(super) fn pick_owner(&mut self, shard: ShardId) -> Option<NodeId> {
         let serves = |id: &NodeId| {
             let node = &self.nodes[id];
             let Some(process) = node.process.as_ref().filter(|_| node.paused.is_none()) else { return false };
@@ -38,8 +39,8 @@ impl World {
                 && !process.held.contains(&shard)
                 && self.reply_clock(*id) < process.lease_until
         };
-        let able: Vec<NodeId> = self.nodes.keys().copied().filter(serves).collect();
-        if able.is_empty() { None } else { Some(*self.random.pick(&able)) }
+        let candidates: Vec<NodeId> = self.nodes.keys().copied().filter(serves).collect();
+        if candidates.is_empty() { None } else { Some(*self.random.pick(&candidates)) }
     }
 
     fn write_call(&mut self, id: NodeId, shard: ShardId) -> Result<(), Violation> {
@@ -47,44 +48,44 @@ impl World {
         if self.setup.mix == Mix::Doubts {
             self.begin_request(shard);
         }
-        self.carry_out(id, shard, self.writes)
+        self.execute_write(id, shard, self.writes)
     }
 
-    /// Puts a write into the log of a shard that the node serves.
-    pub(super) fn carry_out(&mut self, id: NodeId, shard: ShardId, write: u64) -> Result<(), Violation> {
-        self.writing = write;
+    /// Appends a write to the log of a shard that the node serves.
+    pub(super) fn execute_write(&mut self, id: NodeId, shard: ShardId, write: u64) -> Result<(), Violation> {
+        self.current_write = write;
         let epoch = self.nodes[&id].process.as_ref().map(|process| process.served[&shard].epoch);
         let Some(epoch) = epoch else { return Ok(()) };
         let batch = write.to_le_bytes().as_slice().into();
         self.node_step(id, NodeEvent::Batches { batches: vec![(ShardEpoch { shard, epoch }, batch)] })
     }
 
-    /// The batch of the newest write stands in the log.
-    pub(super) fn sequenced(&mut self, id: NodeId, at: ShardEpoch, position: Position) {
-        let write = PendingWrite { id: self.writing, invoked: self.oracle.invoked(at.shard) };
+    /// Records the log position of the newest write's batch.
+    pub(super) fn handle_sequenced(&mut self, id: NodeId, at: ShardEpoch, position: Position) {
+        let write = PendingWrite { id: self.current_write, invoked: self.oracle.invoked(at.shard) };
         let process = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut());
         if let Some(served) = process.and_then(|process| process.served.get_mut(&at.shard)) {
             served.writes.insert(position, write);
         }
     }
 
-    /// A guest reads everything; the answer waits until that is committed.
+    /// Simulates a guest that reads the whole state. The reply is held until that state is committed.
     pub(super) fn read(&mut self, id: NodeId, shard: ShardId) -> Result<(), Violation> {
-        let invoked: Invoked = self.oracle.invoked(shard);
+        let invoked: Invocation = self.oracle.invoked(shard);
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let disk = &node.disk.shards[shard.index()];
-        let read = PendingRead { last: disk.last(), seen: disk.seen(), invoked };
+        let read = PendingRead { last: disk.last(), seen: disk.visible_values(), invoked };
         let Some(served) = node.process.as_mut().and_then(|process| process.served.get_mut(&shard)) else {
             return Ok(());
         };
         served.reads.push(read);
         let at = ShardEpoch { shard, epoch: served.epoch };
         let committed = served.committed;
-        self.committed(id, at, committed)
+        self.handle_committed(id, at, committed)
     }
 
-    /// Replies leave that rest on the log up to here, if the node may still reply.
-    pub(super) fn committed(
+    /// Releases the replies that depend on the log up to `position`, if the node may still reply.
+    pub(super) fn handle_committed(
         &mut self,
         id: NodeId,
         at: ShardEpoch,
@@ -105,46 +106,49 @@ impl World {
         if !may_reply {
             return Ok(());
         }
-        let who = (at.shard, at.epoch, id);
+        let owner = (at.shard, at.epoch, id);
         for (position, write) in writes {
-            self.oracle.acknowledged(who, position, write.id, write.invoked)?;
+            self.oracle.check_write(owner, position, write.id, write.invoked)?;
         }
         for read in reads {
-            self.oracle.read(who, &read.seen, read.invoked)?;
+            self.oracle.check_read(owner, &read.seen, read.invoked)?;
         }
         Ok(())
     }
 
-    /// The newest write is taken by some process; its reply may be lost.
+    /// Assigns the newest write to a random forwarding process. Its reply may be lost.
     pub(super) fn begin_request(&mut self, shard: ShardId) {
-        let taker = self.random.range(0, TAKERS - 1) as usize;
-        let id = self.doubts.takers[taker].begin(self.now / (MS / 1000));
-        self.doubts.requests.insert(self.writes, Request { id, taker, shard });
-        self.doubts.open.push(self.writes);
+        let forwarder = self.random.range(0, FORWARDERS - 1) as usize;
+        let id = self.retries.forwarders[forwarder].begin(self.now / (MS / 1000));
+        self.retries.requests.insert(self.writes, ForwardedRequest { id, forwarder, shard });
+        self.retries.open.push(self.writes);
         if !self.random.permille(LOST_PERMILLE) {
-            self.doubts.end(self.writes);
+            self.retries.finish(self.writes);
         }
     }
 
-    /// A write that somebody is in doubt of is sent again, to a node that serves its shard.
-    pub(super) fn ask_again(&mut self) -> Result<(), Violation> {
-        if self.doubts.open.is_empty() {
+    /// Resends a write with an unknown outcome to a node that serves its shard.
+    pub(super) fn retry_write(&mut self) -> Result<(), Violation> {
+        if self.retries.open.is_empty() {
             return Ok(());
         }
-        let write = *self.random.pick(&self.doubts.open);
-        let Request { id: request, shard, .. } = self.doubts.requests[&write];
-        let Some(owner) = self.some_owner(shard) else { return Ok(()) };
+        let write = *self.random.pick(&self.retries.open);
+        let ForwardedRequest { id: request, shard, .. } = self.retries.requests[&write];
+        let Some(owner) = self.pick_owner(shard) else { return Ok(()) };
         let node = &self.nodes[&owner];
         let committed = node.process.as_ref().map(|process| process.served[&shard].committed);
-        let past = self.doubts.memory(&node.disk.shards[shard.index()]).past_by(self.setup.rules, request);
-        self.note(|| format!("{owner} is asked for {write} on shard {shard} again: {past:?}"));
+        let past = self
+            .retries
+            .memory(&node.disk.shards[shard.index()])
+            .status_with_rules(self.setup.rules, request);
+        self.log_trace(|| format!("{owner} is asked for {write} on shard {shard} again: {past:?}"));
         match past {
             // The reply to this attempt may be lost as well.
-            Past::New => self.carry_out(owner, shard, write),
-            // Nothing is said before it is committed.
-            Past::CarriedOut(at) if Some(at) > committed => Ok(()),
-            Past::CarriedOut(_) | Past::Forgotten => {
-                self.doubts.end(write);
+            RequestStatus::New => self.execute_write(owner, shard, write),
+            // Do not reply until the write is committed.
+            RequestStatus::Executed(at) if Some(at) > committed => Ok(()),
+            RequestStatus::Executed(_) | RequestStatus::Forgotten => {
+                self.retries.finish(write);
                 Ok(())
             }
         }

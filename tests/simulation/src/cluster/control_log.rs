@@ -1,7 +1,8 @@
-//! The control group as the protocol may assume it: one log in one order, a term for each leader, applied late by anybody.
+//! A model of the Raft group, limited to what the protocol may assume: one totally ordered log, one term per
+//! leader, and arbitrary apply lag on each node.
 //!
-//! It is as unfriendly as Raft may be: a leader that was replaced does not know it for a while, and what it had under way is
-//! lost, or written in its own term, or (as if it were forwarded) in the next.
+//! It is as adversarial as Raft allows. A deposed leader does not notice for a while, and its in-flight
+//! writes are lost, written in its own term, or written in the next term as if forwarded.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,83 +10,78 @@ use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId, Term};
 use shardloom_sharding::plan::Member;
 use shardloom_sharding::protocol::control::ShardControl;
-use shardloom_sharding::protocol::leader::Ticket;
+use shardloom_sharding::protocol::leader::WriteId;
 use shardloom_sharding::protocol::lease::LeaseBound;
-use shardloom_sharding::protocol::node::Changed;
+use shardloom_sharding::protocol::node::ChangedShards;
 
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
-/// What stands in the control log.
+/// An entry of the control log.
 #[derive(Clone, Debug)]
-pub(super) enum Decision {
+pub(super) enum LeaderDecision {
     /// The first entry of a term.
     Blank,
-    /// A proposal.
     Propose(Vec<Change>),
     /// A commit, with the term in which it was decided.
     Commit(Term, Epoch, Vec<ShardId>),
-    /// The members.
     Members(Vec<Member>),
-    /// How long leases may run, in ms, with the term in which it was decided.
+    /// The upper bound on lease durations in ms, with the term in which it was decided.
     BoundLeases(Term, u32),
 }
 
-/// A write that is under way.
+/// An in-flight write to the control log.
 #[derive(Clone, Debug)]
-pub(super) struct Write {
-    /// Who writes.
+pub(super) struct ControlWrite {
+    /// The writing node.
     pub(super) from: NodeId,
-    /// The term in which it was begun.
+    /// The term in which the write started.
     pub(super) term: Term,
-    /// What.
-    pub(super) decision: Decision,
-    /// Whom to tell.
-    pub(super) ticket: Option<Ticket>,
+    pub(super) decision: LeaderDecision,
+    /// The ticket for reporting the result to the leader core.
+    pub(super) ticket: Option<WriteId>,
 }
 
 /// The log and its leader.
 #[derive(Clone, Debug)]
 pub(super) struct ControlLog {
-    entries: Vec<(Term, Decision)>,
-    /// The writes under way, in order.
-    pub(super) writes: VecDeque<Write>,
-    /// The term of now.
+    entries: Vec<(Term, LeaderDecision)>,
+    /// The in-flight writes, in order.
+    pub(super) writes: VecDeque<ControlWrite>,
+    /// The current term.
     pub(super) term: Term,
-    /// The leader of now.
+    /// The current leader.
     pub(super) leader: Option<NodeId>,
-    /// Who votes: one set, or two while they change.
+    /// The voters: one set, or two during a membership change.
     pub(super) voters: Vec<BTreeSet<NodeId>>,
     /// Whether the cluster is at format level 4.
     pub(super) at_level_4: bool,
     /// The state at the end of the log, for snapshots.
-    pub(super) newest: Applied,
+    pub(super) newest: AppliedState,
 }
 
-/// The state at some place of the log.
+/// The control state at some index of the log.
 #[derive(Clone, Debug)]
-pub(super) struct Applied {
-    /// How many entries are applied.
+pub(super) struct AppliedState {
+    /// The number of applied entries.
     pub(super) index: u64,
-    /// The shards.
     pub(super) control: ShardControl,
-    /// The members.
     pub(super) members: Vec<Member>,
-    /// How long leases may run.
+    /// The upper bound on lease durations.
     pub(super) leases: LeaseBound,
-    rules: Without,
+    rules: WithoutRule,
 }
 
-/// What an entry has changed beside shards, so that a leader is to hear of it.
+/// The changes of an entry, other than to shards, that the leader core must be notified of.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Others {
+pub(super) struct NonShardChanges {
     pub(super) members: bool,
     pub(super) leases: bool,
 }
 
-impl Applied {
-    /// The start of the log.
-    pub(super) fn new(shard_count: u32, members: Vec<Member>, rules: Without) -> Applied {
-        Applied {
+impl AppliedState {
+    /// Returns the state at the start of the log.
+    pub(super) fn new(shard_count: u32, members: Vec<Member>, rules: WithoutRule) -> AppliedState {
+        AppliedState {
             index: 0,
             control: ShardControl::new(shard_count),
             members,
@@ -94,37 +90,39 @@ impl Applied {
         }
     }
 
-    /// Applies the next entry; says which shards have changed, and what else.
-    pub(super) fn apply(&mut self, (written, decision): &(Term, Decision)) -> (Changed, Others) {
+    /// Applies the next entry, and returns the changed shards and any other changes.
+    pub(super) fn apply(
+        &mut self,
+        (written, decision): &(Term, LeaderDecision),
+    ) -> (ChangedShards, NonShardChanges) {
         self.index += 1;
         let changed = match decision {
-            Decision::Blank => Vec::new(),
-            Decision::Propose(changes) => self.control.apply_propose(self.index, changes),
-            Decision::Commit(decided, epoch, shards) => {
-                self.control.apply_commit_under(self.rules, (*written, *decided), *epoch, shards)
+            LeaderDecision::Blank => Vec::new(),
+            LeaderDecision::Propose(changes) => self.control.apply_propose(self.index, changes),
+            LeaderDecision::Commit(decided, epoch, shards) => {
+                self.control.apply_commit_with_rules(self.rules, (*written, *decided), *epoch, shards)
             }
-            Decision::Members(members) => {
+            LeaderDecision::Members(members) => {
                 self.members.clone_from(members);
                 Vec::new()
             }
-            Decision::BoundLeases(decided, ms) => {
+            LeaderDecision::BoundLeases(decided, ms) => {
                 self.leases.apply(*written, *decided, *ms);
                 Vec::new()
             }
         };
-        let members = matches!(decision, Decision::Members(_));
-        let leases = matches!(decision, Decision::BoundLeases(..));
-        (Changed::Shards(changed), Others { members, leases })
+        let members = matches!(decision, LeaderDecision::Members(_));
+        let leases = matches!(decision, LeaderDecision::BoundLeases(..));
+        (ChangedShards::Shards(changed), NonShardChanges { members, leases })
     }
 }
 
 impl ControlLog {
-    /// An empty log.
     pub(super) fn new(
         shard_count: u32,
         members: Vec<Member>,
         voters: BTreeSet<NodeId>,
-        rules: Without,
+        rules: WithoutRule,
     ) -> ControlLog {
         ControlLog {
             entries: Vec::new(),
@@ -133,22 +131,22 @@ impl ControlLog {
             leader: None,
             voters: vec![voters],
             at_level_4: true,
-            newest: Applied::new(shard_count, members, rules),
+            newest: AppliedState::new(shard_count, members, rules),
         }
     }
 
-    /// How many entries are decided.
+    /// Returns the number of committed entries.
     pub(super) fn len(&self) -> u64 {
         self.entries.len() as u64
     }
 
-    /// The entry after the first `index`.
-    pub(super) fn entry(&self, index: u64) -> Option<&(Term, Decision)> {
+    /// Returns the entry that follows the first `index` entries.
+    pub(super) fn entry(&self, index: u64) -> Option<&(Term, LeaderDecision)> {
         self.entries.get(index as usize)
     }
 
-    /// Decides an entry; returns how many there are now.
-    pub(super) fn decide(&mut self, term: Term, decision: Decision) -> u64 {
+    /// Commits an entry and returns the new length of the log.
+    pub(super) fn commit(&mut self, term: Term, decision: LeaderDecision) -> u64 {
         let entry = (term, decision);
         self.newest.apply(&entry);
         self.entries.push(entry);

@@ -1,65 +1,63 @@
-//! A disk that loses what was not synced: it keeps what the records say, first in memory, and for good only after a sync.
+//! A simulated disk that loses unsynced writes in a crash. Records apply to memory at once, and become
+//! durable only after a sync.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 use shardloom_sharding::protocol::log::LogIndex;
-use shardloom_sharding::protocol::messages::{Body, Entry};
+use shardloom_sharding::protocol::messages::{Entry, EntryBody};
 use shardloom_sharding::protocol::record::{Record, SnapshotId, StoredShard, StoredState, WriteSeq};
 
-/// The number of a write; none for a barrier.
-pub(super) type Value = Option<u64>;
+/// The number of a write, or `None` for a barrier.
+pub(super) type EntryValue = Option<u64>;
 
-/// The state of a shard: what stood at each position, from the first on.
-pub(super) type State = Arc<Vec<Value>>;
+/// The state of a shard: the value at each log position, starting with the first.
+pub(super) type ShardContents = Arc<Vec<EntryValue>>;
 
-/// A snapshot in its side tree.
+/// A snapshot, stored in a side tree.
 #[derive(Clone, Debug)]
-pub(super) struct Snapshot {
-    /// The last entry that it holds.
+pub(super) struct DiskSnapshot {
+    /// The last entry that the snapshot includes.
     pub(super) base: Tail,
-    /// The state.
-    pub(super) state: State,
+    pub(super) state: ShardContents,
 }
 
-/// What a disk holds of one shard.
+/// A disk's data for one shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskShard {
-    /// The seal.
     pub(super) seal: Epoch,
-    /// The last entry that the log no longer holds.
+    /// The last entry that was truncated from the log.
     pub(super) base: Tail,
-    /// The entries after it.
+    /// The entries after `base`.
     pub(super) log: Vec<Entry>,
-    /// The state, up to `state.len()`.
-    pub(super) state: State,
-    /// The state is damaged.
+    /// The applied state, up to position `state.len()`.
+    pub(super) state: ShardContents,
     pub(super) damaged: bool,
 }
 
-/// The value in an entry.
-pub(super) fn value(entry: &Entry) -> Value {
+/// Decodes the value of an entry.
+pub(super) fn value(entry: &Entry) -> EntryValue {
     match &entry.body {
-        Body::Barrier => None,
-        Body::Batch(bytes) => bytes.as_ref().try_into().ok().map(u64::from_le_bytes),
+        EntryBody::Barrier => None,
+        EntryBody::Batch(bytes) => bytes.as_ref().try_into().ok().map(u64::from_le_bytes),
     }
 }
 
 impl DiskShard {
-    /// Where the log ends.
+    /// Returns the position of the last entry.
     pub(super) fn last(&self) -> Position {
         Position(self.base.position.0 + self.log.len() as u64)
     }
 
-    /// The entries after `previous` up to `last`.
+    /// Returns the entries after `previous`, up to and including `last`.
     pub(super) fn read(&self, previous: Position, last: Position) -> Vec<Entry> {
         let from = (previous.0 - self.base.position.0) as usize;
         let upto = (last.0 - self.base.position.0) as usize;
         self.log[from..upto].to_vec()
     }
 
-    /// The stamp at a position that the log or its base has.
+    /// Returns the stamp and position of an entry in the log or at its base.
     fn tail_at(&self, position: Position) -> Tail {
         match position.0.checked_sub(self.base.position.0) {
             Some(0) | None => self.base,
@@ -67,15 +65,15 @@ impl DiskShard {
         }
     }
 
-    /// Everything that a guest on this log sees: the state, and the log beyond it.
-    pub(super) fn seen(&self) -> Vec<Value> {
-        let mut seen: Vec<Value> = self.state.to_vec();
+    /// Returns everything that a guest would read: the state, followed by the unapplied log.
+    pub(super) fn visible_values(&self) -> Vec<EntryValue> {
+        let mut seen: Vec<EntryValue> = self.state.to_vec();
         let skip = (seen.len() as u64).saturating_sub(self.base.position.0) as usize;
         seen.extend(self.log.iter().skip(skip).map(value));
         seen
     }
 
-    fn write(&mut self, record: &Record, snapshot: impl Fn(SnapshotId) -> Option<Snapshot>) {
+    fn write(&mut self, record: &Record, snapshot: impl Fn(SnapshotId) -> Option<DiskSnapshot>) {
         match record {
             Record::Seal { epoch, .. } => self.seal = *epoch,
             Record::Append { previous, entries, .. } => {
@@ -92,16 +90,16 @@ impl DiskShard {
             }
             Record::Restore { base, snapshot: id, .. } => {
                 if let Some(snapshot) = snapshot(*id) {
-                    let gone = base.position.0.saturating_sub(self.base.position.0) as usize;
-                    self.log.drain(..gone.min(self.log.len()));
+                    let dropped = base.position.0.saturating_sub(self.base.position.0) as usize;
+                    self.log.drain(..dropped.min(self.log.len()));
                     self.base = *base;
                     self.state = snapshot.state;
                     self.damaged = false;
                 }
             }
             Record::Truncate { base, .. } => {
-                let gone = base.position.0.saturating_sub(self.base.position.0) as usize;
-                self.log.drain(..gone.min(self.log.len()));
+                let dropped = base.position.0.saturating_sub(self.base.position.0) as usize;
+                self.log.drain(..dropped.min(self.log.len()));
                 self.base = *base;
             }
             Record::Drop { .. } => {
@@ -115,45 +113,44 @@ impl DiskShard {
 /// One node's disk.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
-    /// What is written, synced or not.
+    /// The current contents, including unsynced writes.
     pub(super) shards: Vec<DiskShard>,
     durable: Vec<DiskShard>,
     queue: VecDeque<(WriteSeq, Record)>,
-    snapshots: Vec<Snapshot>,
+    snapshots: Vec<DiskSnapshot>,
 }
 
 impl Disk {
-    /// An empty disk.
     pub(super) fn new(shard_count: u32) -> Disk {
         let shards = vec![DiskShard::default(); shard_count as usize];
         Disk { durable: shards.clone(), shards, queue: VecDeque::new(), snapshots: Vec::new() }
     }
 
-    /// Keeps a snapshot in a side tree.
-    pub(super) fn keep(&mut self, snapshot: Snapshot) -> SnapshotId {
+    /// Stores a snapshot in a side tree.
+    pub(super) fn store_snapshot(&mut self, snapshot: DiskSnapshot) -> SnapshotId {
         self.snapshots.push(snapshot);
         SnapshotId(self.snapshots.len() as u64 - 1)
     }
 
-    /// Queues a record of a write.
+    /// Applies a record in memory and queues it for the next sync.
     pub(super) fn write(&mut self, seq: WriteSeq, record: Record) {
         apply(&mut self.shards, &self.snapshots, &record);
         self.queue.push_back((seq, record));
     }
 
-    /// The newest write that waits for a sync.
-    pub(super) fn newest(&self) -> Option<WriteSeq> {
+    /// Returns the newest unsynced write.
+    pub(super) fn newest_unsynced(&self) -> Option<WriteSeq> {
         self.queue.back().map(|(seq, _)| *seq)
     }
 
-    /// Makes everything up to a write durable.
+    /// Makes all writes up to `upto` durable.
     pub(super) fn sync(&mut self, upto: WriteSeq) {
         while let Some((_, record)) = self.queue.pop_front_if(|(seq, _)| *seq <= upto) {
             apply(&mut self.durable, &self.snapshots, &record);
         }
     }
 
-    /// Lets the state take the log up to here.
+    /// Applies a shard's log to its state, up to `upto`.
     pub(super) fn apply(&mut self, shard: ShardId, upto: Position) {
         let shard = &mut self.shards[shard.index()];
         let have = shard.state.len() as u64;
@@ -161,7 +158,8 @@ impl Disk {
         Arc::make_mut(&mut shard.state).extend(entries.iter().map(value));
     }
 
-    /// Makes the state of a shard durable; returns up to where the log may be given up. Waits for queued records of the shard.
+    /// Makes a shard's state durable, and returns the position up to which its log may be truncated. Returns
+    /// 0 while records of the shard are queued.
     pub(super) fn checkpoint(&mut self, shard: ShardId) -> Position {
         let queued = |record: &Record| match record {
             Record::Seal { .. } => false,
@@ -180,20 +178,20 @@ impl Disk {
         upto
     }
 
-    /// The power goes: of the queue, the first `kept` records have reached the disk.
-    pub(super) fn crash(&mut self, kept: usize) {
-        for (_, record) in self.queue.drain(..).take(kept) {
+    /// Simulates a power loss in which only the first `persisted` queued records reached the disk.
+    pub(super) fn crash(&mut self, persisted: usize) {
+        for (_, record) in self.queue.drain(..).take(persisted) {
             apply(&mut self.durable, &self.snapshots, &record);
         }
         self.shards.clone_from(&self.durable);
     }
 
-    /// How many records wait for a sync.
+    /// Returns the number of unsynced records.
     pub(super) fn queued(&self) -> usize {
         self.queue.len()
     }
 
-    /// What a node finds when it starts.
+    /// Returns the shards that a node recovers at startup.
     pub(super) fn stored(&self) -> Vec<StoredShard> {
         let stored = |(shard, disk): (usize, &DiskShard)| {
             let mut log = LogIndex::starting_after(disk.base);
@@ -201,35 +199,34 @@ impl Disk {
                 log.push(entry.stamp);
             });
             let applied = Position(disk.state.len() as u64);
-            let state = if disk.damaged { StoredState::Damaged } else { StoredState::Sound };
+            let state = if disk.damaged { StoredState::Damaged } else { StoredState::Intact };
             StoredShard { shard: ShardId(shard as u32), seal: disk.seal, log, applied, state }
         };
         self.durable.iter().enumerate().map(stored).collect()
     }
 
-    /// The state of a shard is damaged, while its log and its seal are sound. A log that holds everything
-    /// makes it again.
+    /// Corrupts a shard's state, but leaves its log and seal intact. A log that was never truncated rebuilds
+    /// the state.
     pub(super) fn damage(&mut self, shard: ShardId) {
         let disk = &mut self.durable[shard.index()];
-        disk.state = State::default();
+        disk.state = ShardContents::default();
         disk.damaged = disk.base.position > Position(0);
         self.shards.clone_from(&self.durable);
     }
 
-    /// Whether the state of some shard is damaged.
     pub(super) fn is_damaged(&self, shard: ShardId) -> bool {
         self.shards[shard.index()].damaged
     }
 
-    /// A snapshot of a shard's state.
-    pub(super) fn snapshot(&self, shard: ShardId) -> Snapshot {
+    /// Takes a snapshot of a shard's state.
+    pub(super) fn snapshot(&self, shard: ShardId) -> DiskSnapshot {
         let shard = &self.shards[shard.index()];
         let base = shard.tail_at(Position(shard.state.len() as u64));
-        Snapshot { base, state: shard.state.clone() }
+        DiskSnapshot { base, state: shard.state.clone() }
     }
 }
 
-fn apply(shards: &mut [DiskShard], snapshots: &[Snapshot], record: &Record) {
+fn apply(shards: &mut [DiskShard], snapshots: &[DiskSnapshot], record: &Record) {
     let find = |id: SnapshotId| snapshots.get(id.0 as usize).cloned();
     match record {
         Record::Seal { shards: sealed, .. } => {

@@ -1,138 +1,130 @@
-//! One node of a simulated cluster: its disk and clock stay, its process comes and goes.
+//! One node of a simulated cluster. Its disk and clock outlive its process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_sharding::ids::{Boot, DiskId, Epoch, NodeId, Position, Replica, ShardId, Term};
-use shardloom_sharding::protocol::earlier_leaders::LastHeard;
-use shardloom_sharding::protocol::leader::{LeaderCore, Ticket};
+use shardloom_sharding::protocol::earlier_leaders::LastHeartbeats;
+use shardloom_sharding::protocol::leader::{LeaderCore, WriteId};
 use shardloom_sharding::protocol::node::NodeCore;
 use shardloom_sharding::protocol::timing::{Time, Timing};
 
-use super::control_log::Applied;
-use super::disk::{Disk, Value};
-use super::oracle::Invoked;
-use super::queue::Event;
-use crate::rules::Without;
+use super::control_log::AppliedState;
+use super::disk::{Disk, EntryValue};
+use super::oracle::Invocation;
+use super::queue::ClusterEvent;
+use crate::rules::WithoutRule;
 
-/// A write on its way to its quorum.
+/// A write that is waiting for a quorum.
 #[derive(Clone, Debug)]
 pub(super) struct PendingWrite {
-    /// The write.
+    /// The write's number.
     pub(super) id: u64,
-    /// What its client knew.
-    pub(super) invoked: Invoked,
+    /// The client's knowledge at the time of the call.
+    pub(super) invoked: Invocation,
 }
 
-/// A read that waits for what it saw to be committed.
+/// A read that waits until the values that it saw are committed.
 #[derive(Clone, Debug)]
 pub(super) struct PendingRead {
-    /// The last position that it saw.
+    /// The last position that the read saw.
     pub(super) last: Position,
-    /// What it saw.
-    pub(super) seen: Vec<Value>,
-    /// What its client knew.
-    pub(super) invoked: Invoked,
+    /// The values that the read saw.
+    pub(super) seen: Vec<EntryValue>,
+    /// The client's knowledge at the time of the call.
+    pub(super) invoked: Invocation,
 }
 
-/// What the shell knows of a shard that it serves.
+/// The shell's state for a shard that it serves.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Served {
-    /// The epoch.
+pub(super) struct ServedShard {
     pub(super) epoch: Epoch,
-    /// Up to where a write quorum holds the log.
+    /// The position up to which a write quorum has the log.
     pub(super) committed: Position,
     /// Writes by position.
     pub(super) writes: BTreeMap<Position, PendingWrite>,
-    /// Reads.
     pub(super) reads: Vec<PendingRead>,
 }
 
-/// A running process.
+/// The volatile state of a running node.
 #[derive(Clone, Debug)]
-pub(super) struct Process {
-    /// The node's side.
-    pub(super) core: NodeCore<Without>,
-    /// The leader's side.
-    pub(super) leader: LeaderCore<Without>,
-    /// The applied control state.
-    pub(super) applied: Applied,
-    /// An application of the next entries is under way.
+pub(super) struct NodeProcess {
+    /// The protocol core for the node role.
+    pub(super) core: NodeCore<WithoutRule>,
+    /// The protocol core for the leader role.
+    pub(super) leader: LeaderCore<WithoutRule>,
+    pub(super) applied: AppliedState,
+    /// Whether control log entries are being applied.
     pub(super) applying: bool,
-    /// A sync is under way.
+    /// Whether a sync is in progress.
     pub(super) syncing: bool,
-    /// The shards that it serves.
-    pub(super) served: BTreeMap<ShardId, Served>,
-    /// The shards that are held.
+    /// The shards that this process serves.
+    pub(super) served: BTreeMap<ShardId, ServedShard>,
+    /// The shards that are on hold.
     pub(super) held: BTreeSet<ShardId>,
-    /// The lease.
+    /// When the lease expires.
     pub(super) lease_until: Time,
-    /// An election that was won, to be told once the log is applied up to there.
-    pub(super) won: Option<(Term, u64, Time)>,
-    /// The term that this process leads in, as far as it knows.
-    pub(super) leads: Option<Term>,
-    /// Tickets to be answered once the log is applied up to there.
-    pub(super) written: Vec<(u64, Ticket)>,
-    /// For each node, when the newest heartbeat was sent that it has acknowledged in this term.
-    pub(super) heard: BTreeMap<NodeId, Time>,
-    /// The leaders that it has heard.
-    pub(super) last_heard: LastHeard,
-    /// Who voted when it was elected, and since when each voter has heard no leader of before.
+    /// An election victory, to be reported once the log is applied up to this index.
+    pub(super) election_won: Option<(Term, u64, Time)>,
+    /// The term in which this process believes it is the leader.
+    pub(super) leader_term: Option<Term>,
+    /// Tickets to answer once the log is applied up to their index.
+    pub(super) written: Vec<(u64, WriteId)>,
+    /// For each node, the send time of the newest heartbeat that it has acknowledged in this term.
+    pub(super) acked: BTreeMap<NodeId, Time>,
+    /// The most recent contact with leaders.
+    pub(super) last_heard: LastHeartbeats,
+    /// The voters at the time of this process's election.
     pub(super) electors: Vec<BTreeSet<NodeId>>,
-    /// See `electors`.
+    /// For each voter, the time since which it has not heard from an earlier leader.
     pub(super) unheard: BTreeMap<NodeId, Time>,
-    /// Heartbeats that were sent before count for nothing.
-    pub(super) heard_since: Time,
-    /// Who votes, by the newest membership in its own log, committed or not: one set, or two while they
-    /// change.
+    /// Heartbeats sent before this time are ignored.
+    pub(super) acks_valid_from: Time,
+    /// The voters according to the newest membership in this node's log, committed or not: one set, or two
+    /// during a membership change.
     pub(super) voters: Vec<BTreeSet<NodeId>>,
 }
 
-/// A node.
 #[derive(Clone, Debug)]
-pub(super) struct Node {
-    /// Its name.
+pub(super) struct SimNode {
     pub(super) id: NodeId,
-    /// The name of its disk.
     pub(super) disk_id: DiskId,
-    /// How often it has started.
+    /// The number of times the node has started.
     pub(super) boot: Boot,
-    /// Its disk.
     pub(super) disk: Disk,
-    /// Its process, if it runs.
-    pub(super) process: Option<Process>,
-    /// While it is paused: what waits for it.
-    pub(super) paused: Option<Vec<Event>>,
-    /// When that began, in ns.
+    /// The process, if the node is running.
+    pub(super) process: Option<NodeProcess>,
+    /// The events that are deferred while the node is paused.
+    pub(super) paused: Option<Vec<ClusterEvent>>,
+    /// When the pause started, in ns.
     pub(super) paused_at: u64,
-    /// The newest term that it has voted in or heard of.
+    /// The newest term that the node has voted in or seen.
     pub(super) term: Term,
-    /// The control state that it starts from.
-    pub(super) saved: Applied,
-    /// Its clock: an offset in ns, and its rate in parts of 10,000.
+    /// The control state that the node restarts from.
+    pub(super) saved: AppliedState,
+    /// The clock's offset in ns, and its rate in parts per 10,000.
     pub(super) clock: (u64, u64),
-    /// For how long its clock has stood still so far, in ns.
-    pub(super) still: u64,
-    /// How much of that the cores do not know of, though the wall clock shows it, in ns.
+    /// The total time for which the clock has been stopped, in ns.
+    pub(super) stopped_ns: u64,
+    /// The part of that time that the wall clock shows but the cores have not been notified of, in ns.
     pub(super) missed: u64,
-    /// What it was set to when it last started.
+    /// The timing settings at the node's last start.
     pub(super) timing: Timing,
-    /// An older copy of its disk, with the boot and the control state of then.
-    pub(super) copy: Option<(Disk, Boot, Applied)>,
-    /// How much longer than others it takes to apply an entry, in ns.
+    /// An older copy of the disk, with the boot count and control state at that time.
+    pub(super) copy: Option<(Disk, Boot, AppliedState)>,
+    /// The extra time that this node takes to apply an entry, in ns.
     pub(super) lag: u64,
-    /// How much longer than others its disk takes to sync, in ns.
+    /// The extra time that this node's disk takes to sync, in ns.
     pub(super) disk_lag: u64,
 }
 
-impl Node {
-    /// The node and disk.
+impl SimNode {
     pub(super) fn replica(&self) -> Replica {
         Replica { node: self.id, disk: self.disk_id }
     }
 
-    /// The node's own clock.
+    /// Returns the time on the node's own clock.
     pub(super) fn clock(&self, now: u64) -> Time {
         let (offset, rate) = self.clock;
-        Time(offset + (u128::from(now - self.still) * u128::from(rate) / 10_000) as u64)
+        Time(offset + (u128::from(now - self.stopped_ns) * u128::from(rate) / 10_000) as u64)
     }
 }

@@ -1,12 +1,13 @@
-//! Sees everything at once, and knows each promise: what was acknowledged stays, in its place, and is seen; one node at a time.
+//! The oracle, which observes all nodes and checks the invariants: acknowledged writes keep their log
+//! positions and are visible to reads, and only one node serves a shard at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
 
-use super::disk::Value;
+use super::disk::EntryValue;
 
-/// A promise is broken.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub String);
 
@@ -16,65 +17,64 @@ impl From<shardloom_objects::StateError> for Violation {
     }
 }
 
-/// What a client could know when it sent a request.
+/// The state that a client could have observed when it sent a request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Invoked {
-    /// The newest epoch under which it had a reply from the shard.
+pub(super) struct Invocation {
+    /// The newest epoch in which the shard had replied.
     epoch: Epoch,
-    /// How many required values there were.
+    /// The number of required values at that time.
     required: usize,
 }
 
 #[derive(Clone, Debug, Default)]
-struct ShardFacts {
-    /// Values that clients have seen acknowledged or read, with their positions and the first epoch of a reply that rests on
-    /// them, in the order of the replies.
+struct ShardHistory {
+    /// Values that were acknowledged to or read by a client, in reply order. Each has its position and the
+    /// epoch of the first reply that depended on it.
     required: Vec<(Position, u64, Epoch)>,
-    at: BTreeMap<Position, u64>,
-    /// Who has answered under each epoch.
-    answered: BTreeMap<Epoch, NodeId>,
-    /// What any node has applied at each position.
-    applied: Vec<Value>,
-    /// The writes among them.
-    carried_out: BTreeSet<u64>,
+    by_position: BTreeMap<Position, u64>,
+    /// The node that replied in each epoch.
+    responders: BTreeMap<Epoch, NodeId>,
+    /// The value that was applied at each position, on any node.
+    applied: Vec<EntryValue>,
+    /// The IDs of the writes in `applied`.
+    executed: BTreeSet<u64>,
 }
 
-/// The facts of a run.
+/// The observed history of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Oracle {
-    shards: Vec<ShardFacts>,
-    /// How many replies there were: writes and reads.
+    shards: Vec<ShardHistory>,
+    /// The number of replies to writes and to reads.
     pub(super) replies: (u64, u64),
 }
 
 impl Oracle {
-    /// Knows nothing yet.
     pub(super) fn new(shard_count: u32) -> Oracle {
-        Oracle { shards: vec![ShardFacts::default(); shard_count as usize], replies: (0, 0) }
+        Oracle { shards: vec![ShardHistory::default(); shard_count as usize], replies: (0, 0) }
     }
 
-    /// A client sends a request.
-    pub(super) fn invoked(&self, shard: ShardId) -> Invoked {
-        let facts = &self.shards[shard.index()];
-        let epoch = facts.answered.last_key_value().map_or(Epoch(0), |(epoch, _)| *epoch);
-        Invoked { epoch, required: facts.required.len() }
+    /// Records the observable state at the time a client sends a request.
+    pub(super) fn invoked(&self, shard: ShardId) -> Invocation {
+        let history = &self.shards[shard.index()];
+        let epoch = history.responders.last_key_value().map_or(Epoch(0), |(epoch, _)| *epoch);
+        Invocation { epoch, required: history.required.len() }
     }
 
-    fn answers(
+    fn check_responder(
         &mut self,
         shard: ShardId,
         epoch: Epoch,
         node: NodeId,
-        invoked: Invoked,
+        invoked: Invocation,
     ) -> Result<(), Violation> {
-        let facts = &mut self.shards[shard.index()];
+        let history = &mut self.shards[shard.index()];
         if epoch < invoked.epoch {
             let newer = invoked.epoch;
             return Err(Violation(format!(
                 "(b) shard {shard}: {node} answers under {epoch} what was sent after a reply under {newer}"
             )));
         }
-        let first = *facts.answered.entry(epoch).or_insert(node);
+        let first = *history.responders.entry(epoch).or_insert(node);
         if first != node {
             return Err(Violation(format!("(b) shard {shard}: {first} and {node} answer under {epoch}")));
         }
@@ -88,8 +88,8 @@ impl Oracle {
         id: u64,
         epoch: Epoch,
     ) -> Result<(), Violation> {
-        let facts = &mut self.shards[shard.index()];
-        match facts.at.get(&position) {
+        let history = &mut self.shards[shard.index()];
+        match history.by_position.get(&position) {
             Some(other) if *other != id => {
                 return Err(Violation(format!(
                     "(a) shard {shard}: {other} and {id} were both acknowledged at {position}"
@@ -97,41 +97,36 @@ impl Oracle {
             }
             Some(_) => {}
             None => {
-                facts.at.insert(position, id);
-                facts.required.push((position, id, epoch));
+                history.by_position.insert(position, id);
+                history.required.push((position, id, epoch));
             }
         }
         Ok(())
     }
 
-    /// A write is acknowledged.
-    ///
-    /// # Errors
-    /// A [`Violation`], as all others here.
-    pub(super) fn acknowledged(
+    /// Records and checks an acknowledged write.
+    pub(super) fn check_write(
         &mut self,
         (shard, epoch, node): (ShardId, Epoch, NodeId),
         position: Position,
         id: u64,
-        invoked: Invoked,
+        invoked: Invocation,
     ) -> Result<(), Violation> {
         self.replies.0 += 1;
-        self.answers(shard, epoch, node, invoked)?;
+        self.check_responder(shard, epoch, node, invoked)?;
         self.require(shard, position, id, epoch)
     }
 
-    /// A read is answered with everything that the guest saw.
-    ///
-    /// # Errors
-    /// A value that a client knew of is missing.
-    pub(super) fn read(
+    /// Records and checks a read that returned `seen`. Fails if a value that a client already knew of is
+    /// missing.
+    pub(super) fn check_read(
         &mut self,
         (shard, epoch, node): (ShardId, Epoch, NodeId),
-        seen: &[Value],
-        invoked: Invoked,
+        seen: &[EntryValue],
+        invoked: Invocation,
     ) -> Result<(), Violation> {
         self.replies.1 += 1;
-        self.answers(shard, epoch, node, invoked)?;
+        self.check_responder(shard, epoch, node, invoked)?;
         for (position, id, _) in &self.shards[shard.index()].required[..invoked.required] {
             let found = seen.get(position.0 as usize - 1).copied().flatten();
             if found != Some(*id) {
@@ -148,17 +143,14 @@ impl Oracle {
         Ok(())
     }
 
-    /// A node takes a shard into service with this log.
-    ///
-    /// # Errors
-    /// An acknowledged write is missing.
-    pub(super) fn serves(
+    /// Checks that a node that starts serving a shard with the log `seen` has every acknowledged write.
+    pub(super) fn check_serving(
         &self,
         (shard, epoch, node): (ShardId, Epoch, NodeId),
-        seen: &[Value],
+        seen: &[EntryValue],
     ) -> Result<(), Violation> {
-        let facts = &self.shards[shard.index()];
-        for (position, id, since) in &facts.required {
+        let history = &self.shards[shard.index()];
+        for (position, id, since) in &history.required {
             let found = seen.get(position.0 as usize - 1).copied().flatten();
             if *since <= epoch && found != Some(*id) {
                 return Err(Violation(format!(
@@ -169,20 +161,18 @@ impl Oracle {
         Ok(())
     }
 
-    /// A node's state has taken the log from `from` on.
-    ///
-    /// # Errors
-    /// Another node's state has something else in the same place, or a write stands in two.
-    pub(super) fn applies(
+    /// Records that a node applied `values`, starting at index `from`. Fails if another node applied a
+    /// different value at the same position, or if a write appears at two positions.
+    pub(super) fn check_applied(
         &mut self,
         shard: ShardId,
         node: NodeId,
         from: usize,
-        values: &[Value],
+        values: &[EntryValue],
     ) -> Result<(), Violation> {
-        let facts = &mut self.shards[shard.index()];
+        let history = &mut self.shards[shard.index()];
         for (i, value) in values.iter().enumerate() {
-            match facts.applied.get(from + i) {
+            match history.applied.get(from + i) {
                 Some(known) if known != value => {
                     let at = from + i + 1;
                     return Err(Violation(format!(
@@ -191,9 +181,9 @@ impl Oracle {
                 }
                 Some(_) => {}
                 None => {
-                    facts.applied.push(*value);
+                    history.applied.push(*value);
                     if let Some(id) = value
-                        && !facts.carried_out.insert(*id)
+                        && !history.executed.insert(*id)
                     {
                         let at = from + i + 1;
                         return Err(Violation(format!(

@@ -1,4 +1,4 @@
-//! What is to happen, in the order of time.
+//! The queue of simulation events, ordered by time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -9,76 +9,72 @@ use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch};
 use shardloom_sharding::protocol::record::WriteSeq;
 use shardloom_sharding::protocol::timing::Time;
 
-use super::disk::Snapshot;
+use super::disk::DiskSnapshot;
 
-/// What travels between nodes.
+/// A message between nodes.
 #[derive(Clone, Debug)]
-pub(super) enum Wire {
-    /// A message of the protocol.
+pub(super) enum WireMessage {
+    /// A protocol message.
     Peer(PeerMessage),
-    /// A snapshot of a shard.
-    Snapshot(ShardEpoch, Snapshot),
-    /// The leader of a term, at a moment of its own clock.
+    Snapshot(ShardEpoch, DiskSnapshot),
+    /// A heartbeat from the leader of a term, with the send time on the leader's clock.
     Heartbeat(Term, Time),
-    /// The answer to that, and how long ago the sender last heard a leader of an earlier term.
+    /// The reply to a heartbeat, with the time since the sender last heard from a leader of an earlier term.
     HeartbeatAck(Term, Time, Duration),
 }
 
-/// Something that is to happen.
+/// A scheduled simulation event.
 #[derive(Clone, Debug)]
-pub(super) enum Event {
-    /// A process looks at the clock.
+pub(super) enum ClusterEvent {
+    /// A process's periodic tick.
     Tick(NodeId, Boot),
     /// A message arrives.
-    Deliver(NodeId, NodeId, Wire),
-    /// A sync ends.
+    Deliver(NodeId, NodeId, WireMessage),
+    /// A disk sync completes.
     Synced(NodeId, Boot, WriteSeq),
-    /// A process applies what the control log has for it.
+    /// A process applies new entries of the control log.
     Apply(NodeId, Boot),
-    /// No call of these shards is under way.
+    /// These shards have no more calls in flight.
     Drained(NodeId, Boot, Vec<ShardId>),
-    /// A process makes some state durable and gives up log entries.
+    /// A process makes some state durable and truncates its log.
     Checkpoint(NodeId),
-    /// A process hears that it no longer leads.
+    /// A process learns that it is no longer the leader.
     Depose(NodeId, Boot, Term),
-    /// The leader of a term changes who votes, or brings such a change to its end.
-    Voters(NodeId, Term),
-    /// The leader shows that it is there.
+    /// The leader of a term starts or continues a change of voters.
+    ChangeVoters(NodeId, Term),
+    /// The leader sends heartbeats.
     Heartbeat,
-    /// Is there still a leader?
+    /// A periodic check that starts an election if there is no leader.
     Election,
-    /// The next write of the control log comes to its end.
+    /// The next write to the control log completes.
     Decide,
-    /// A client does something.
+    /// A client sends a request.
     Client,
-    /// Something goes wrong.
+    /// A fault is injected.
     Fault,
     /// A node starts.
     Start(NodeId),
-    /// A node goes on.
+    /// A paused node resumes.
     Resume(NodeId),
-    /// Links work again.
-    Mend(Vec<(NodeId, NodeId)>),
+    /// Cut links are restored.
+    RestoreLinks(Vec<(NodeId, NodeId)>),
 }
 
-/// What is to happen, in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Queue {
+pub(super) struct EventQueue {
     order: BinaryHeap<Reverse<(u64, u64)>>,
-    events: BTreeMap<u64, Event>,
+    events: BTreeMap<u64, ClusterEvent>,
     count: u64,
 }
 
-impl Queue {
-    /// Adds an event.
-    pub(super) fn push(&mut self, at: u64, event: Event) {
+impl EventQueue {
+    pub(super) fn push(&mut self, at: u64, event: ClusterEvent) {
         self.count += 1;
         self.order.push(Reverse((at, self.count)));
         self.events.insert(self.count, event);
     }
 
-    /// Takes the next event.
-    pub(super) fn pop(&mut self) -> Option<(u64, Event)> {
+    pub(super) fn pop(&mut self) -> Option<(u64, ClusterEvent)> {
         loop {
             let Reverse((at, number)) = self.order.pop()?;
             if let Some(event) = self.events.remove(&number) {
@@ -87,18 +83,18 @@ impl Queue {
         }
     }
 
-    /// Drops what was to happen to a process: another with the same boot will come.
-    pub(super) fn forget(&mut self, id: NodeId) {
-        let concerns = |event: &Event| match event {
-            Event::Tick(of, _)
-            | Event::Synced(of, _, _)
-            | Event::Apply(of, _)
-            | Event::Drained(of, _, _)
-            | Event::Checkpoint(of)
-            | Event::Start(of)
-            | Event::Depose(of, _, _) => *of == id,
+    /// Drops the events of a node's process, because a later process will reuse its boot number.
+    pub(super) fn remove_node_events(&mut self, id: NodeId) {
+        let is_for_node = |event: &ClusterEvent| match event {
+            ClusterEvent::Tick(node, _)
+            | ClusterEvent::Synced(node, _, _)
+            | ClusterEvent::Apply(node, _)
+            | ClusterEvent::Drained(node, _, _)
+            | ClusterEvent::Checkpoint(node)
+            | ClusterEvent::Start(node)
+            | ClusterEvent::Depose(node, _, _) => *node == id,
             _ => false,
         };
-        self.events.retain(|_, event| !concerns(event));
+        self.events.retain(|_, event| !is_for_node(event));
     }
 }

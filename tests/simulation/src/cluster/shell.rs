@@ -1,49 +1,49 @@
-//! The shell around the cores of one process: carries out what they ask for.
+//! The I/O shell around a process's cores, which executes their commands.
 
 use shardloom_sharding::ids::{Boot, NodeId, Position, ShardId};
-use shardloom_sharding::plan::{Member, Standing};
+use shardloom_sharding::plan::{Member, MemberStatus};
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderEvent};
 use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch};
-use shardloom_sharding::protocol::node::{Beyond, NodeCommand, NodeEvent};
+use shardloom_sharding::protocol::node::{NodeCommand, NodeEvent, RetentionCutoff};
 use shardloom_sharding::protocol::record::{Record, WriteSeq};
 
-use super::control_log::{Decision, Write};
-use super::node::Served;
+use super::control_log::{ControlWrite, LeaderDecision};
+use super::node::ServedShard;
 use super::oracle::Violation;
-use super::queue::{Event, Wire};
-use super::world::{MS, World};
+use super::queue::{ClusterEvent, WireMessage};
+use super::simulation::{ClusterSimulation, MS};
 
-/// Entries that a log keeps at most for a replica that lacks them.
-const LOG_KEPT_ENTRIES: u64 = 64;
+/// The maximum number of log entries retained for a lagging replica.
+const LOG_RETAINED_ENTRIES: u64 = 64;
 
-impl World {
-    pub(super) fn deliver(&mut self, from: NodeId, to: NodeId, wire: Wire) -> Result<(), Violation> {
+impl ClusterSimulation {
+    pub(super) fn deliver(&mut self, from: NodeId, to: NodeId, wire: WireMessage) -> Result<(), Violation> {
         if !self.is_up(to) {
             return Ok(());
         }
-        self.note(|| format!("{from} -> {to} {wire:?}"));
+        self.log_trace(|| format!("{from} -> {to} {wire:?}"));
         match wire {
-            Wire::Peer(PeerMessage::ToLeader(message)) => {
+            WireMessage::Peer(PeerMessage::ToLeader(message)) => {
                 self.leader_step(to, LeaderEvent::Message { from, message })
             }
-            Wire::Peer(message) => self.node_step(to, NodeEvent::Message { from, message }),
-            Wire::Snapshot(shard, snapshot) => {
+            WireMessage::Peer(message) => self.node_step(to, NodeEvent::Message { from, message }),
+            WireMessage::Snapshot(shard, snapshot) => {
                 let Some(node) = self.nodes.get_mut(&to) else { return Ok(()) };
                 let base = snapshot.base;
-                let snapshot = node.disk.keep(snapshot);
+                let snapshot = node.disk.store_snapshot(snapshot);
                 self.node_step(to, NodeEvent::SnapshotArrived { from, shard, base, snapshot })
             }
-            Wire::Heartbeat(term, sent) => self.hear_heartbeat(from, to, term, sent),
-            Wire::HeartbeatAck(term, sent, unheard) => {
-                self.hear_unheard(from, to, term, unheard)?;
-                self.hear_heartbeat_ack(from, to, term, sent)
+            WireMessage::Heartbeat(term, sent) => self.handle_heartbeat(from, to, term, sent),
+            WireMessage::HeartbeatAck(term, sent, unheard) => {
+                self.handle_last_contact(from, to, term, unheard)?;
+                self.handle_heartbeat_ack(from, to, term, sent)
             }
         }
     }
 
-    /// Lets a node core take an event, and does what it says.
+    /// Passes an event to a node core and executes the resulting commands.
     pub(super) fn node_step(&mut self, id: NodeId, event: NodeEvent) -> Result<(), Violation> {
-        self.notice_standstill(id)?;
+        self.notify_clock_freeze(id)?;
         let now = self.clock(id);
         let mut commands = Vec::new();
         let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) else {
@@ -51,15 +51,15 @@ impl World {
         };
         process.core.step(now, &process.applied.control, event, &mut commands);
         for command in commands {
-            self.obey(id, command)?;
+            self.execute_node_command(id, command)?;
         }
         Ok(())
     }
 
-    pub(super) fn obey(&mut self, id: NodeId, command: NodeCommand) -> Result<(), Violation> {
+    pub(super) fn execute_node_command(&mut self, id: NodeId, command: NodeCommand) -> Result<(), Violation> {
         match command {
             NodeCommand::Write { seq, records } => self.write(id, seq, records)?,
-            NodeCommand::Send { to, message } => self.send(id, to, Wire::Peer(message)),
+            NodeCommand::Send { to, message } => self.send(id, to, WireMessage::Peer(message)),
             NodeCommand::SendAppends { to, ranges } => {
                 let mut appends = Vec::new();
                 for range in ranges {
@@ -67,7 +67,7 @@ impl World {
                         self.read_log(id, range.shard.shard, range.previous.position, range.last)?;
                     appends.push(range.with_entries(entries));
                 }
-                self.send(id, to, Wire::Peer(PeerMessage::Append(appends)));
+                self.send(id, to, WireMessage::Peer(PeerMessage::Append(appends)));
             }
             NodeCommand::SendFetched { to, ranges } => {
                 let mut parts = Vec::new();
@@ -76,17 +76,17 @@ impl World {
                         self.read_log(id, range.shard.shard, range.previous.position, range.last)?;
                     parts.push(range.with_entries(entries));
                 }
-                self.send(id, to, Wire::Peer(PeerMessage::Fetched(parts)));
+                self.send(id, to, WireMessage::Peer(PeerMessage::Fetched(parts)));
             }
             NodeCommand::SendSnapshot { to, shard } => {
                 let snapshot = self.nodes[&id].disk.snapshot(shard.shard);
-                self.note(|| format!("{id} sends {to} a snapshot of shard {}", shard.shard));
-                self.send(id, to, Wire::Snapshot(shard, snapshot));
+                self.log_trace(|| format!("{id} sends {to} a snapshot of shard {}", shard.shard));
+                self.send(id, to, WireMessage::Snapshot(shard, snapshot));
             }
             NodeCommand::DiscardSnapshot { .. } => {}
-            NodeCommand::Serving { shard } => self.serving(id, shard)?,
+            NodeCommand::Serving { shard } => self.start_serving(id, shard)?,
             NodeCommand::NotServing { shard } => {
-                self.note(|| format!("{id} stops serving shard {} under {}", shard.shard, shard.epoch));
+                self.log_trace(|| format!("{id} stops serving shard {} under {}", shard.shard, shard.epoch));
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
                     process.served.remove(&shard.shard);
                     process.held.remove(&shard.shard);
@@ -98,7 +98,7 @@ impl World {
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
                     process.held.extend(shards.iter().copied());
                 }
-                self.queue.push(self.now + delay, Event::Drained(id, boot, shards));
+                self.queue.push(self.now + delay, ClusterEvent::Drained(id, boot, shards));
             }
             NodeCommand::Resume { shards } => {
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
@@ -112,9 +112,9 @@ impl World {
                     process.lease_until = until;
                 }
             }
-            NodeCommand::Sequenced { shard, position } => self.sequenced(id, shard, position),
-            NodeCommand::Refused { .. } => {}
-            NodeCommand::Committed { shard, position } => self.committed(id, shard, position)?,
+            NodeCommand::Sequenced { shard, position } => self.handle_sequenced(id, shard, position),
+            NodeCommand::Rejected { .. } => {}
+            NodeCommand::Committed { shard, position } => self.handle_committed(id, shard, position)?,
             NodeCommand::Apply { shard, upto } => self.apply_state(id, shard, upto)?,
         }
         Ok(())
@@ -158,16 +158,16 @@ impl World {
     }
 
     fn sync(&mut self, id: NodeId) {
-        let calm = self.calm;
+        let faults_disabled = self.faults_disabled;
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let (boot, lag, newest) = (node.boot, node.disk_lag, node.disk.newest());
+        let (boot, lag, newest) = (node.boot, node.disk_lag, node.disk.newest_unsynced());
         let Some(process) = node.process.as_mut().filter(|process| !process.syncing) else { return };
         if let Some(upto) = newest {
             process.syncing = true;
-            let slow = !calm && self.random.permille(30);
+            let slow = !faults_disabled && self.random.permille(30);
             let delay =
                 if slow { self.random.range(1, 300) * MS } else { self.random.range(100_000, 4 * MS) };
-            self.queue.push(self.now + delay + lag, Event::Synced(id, boot, upto));
+            self.queue.push(self.now + delay + lag, ClusterEvent::Synced(id, boot, upto));
         }
     }
 
@@ -186,15 +186,15 @@ impl World {
         Ok(())
     }
 
-    fn serving(&mut self, id: NodeId, shard: ShardEpoch) -> Result<(), Violation> {
-        self.note(|| format!("{id} serves shard {} under {}", shard.shard, shard.epoch));
+    fn start_serving(&mut self, id: NodeId, shard: ShardEpoch) -> Result<(), Violation> {
+        self.log_trace(|| format!("{id} serves shard {} under {}", shard.shard, shard.epoch));
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
-        let seen = node.disk.shards[shard.shard.index()].seen();
+        let seen = node.disk.shards[shard.shard.index()].visible_values();
         if let Some(process) = node.process.as_mut() {
-            process.served.insert(shard.shard, Served { epoch: shard.epoch, ..Served::default() });
+            process.served.insert(shard.shard, ServedShard { epoch: shard.epoch, ..ServedShard::default() });
             process.held.remove(&shard.shard);
         }
-        self.oracle.serves((shard.shard, shard.epoch, id), &seen)
+        self.oracle.check_serving((shard.shard, shard.epoch, id), &seen)
     }
 
     fn apply_state(&mut self, id: NodeId, shard: ShardId, upto: Position) -> Result<(), Violation> {
@@ -210,80 +210,86 @@ impl World {
         }
         node.disk.apply(shard, upto);
         let state = node.disk.shards[shard.index()].state.clone();
-        if self.random.permille(if self.calm { 0 } else { 30 }) {
-            self.queue.push(self.now + self.random.range(0, 200) * MS, Event::Checkpoint(id));
+        if self.random.permille(if self.faults_disabled { 0 } else { 30 }) {
+            self.queue.push(self.now + self.random.range(0, 200) * MS, ClusterEvent::Checkpoint(id));
         }
-        self.oracle.applies(shard, id, from, &state[from..])
+        self.oracle.check_applied(shard, id, from, &state[from..])
     }
 
     pub(super) fn checkpoint(&mut self, id: NodeId) -> Result<(), Violation> {
         let shard = ShardId(self.random.range(0, u64::from(self.setup.shards) - 1) as u32);
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_some()) else { return Ok(()) };
         let upto = node.disk.checkpoint(shard);
-        let kept = self.random.range(0, 4);
-        let upto = Position(upto.0.saturating_sub(kept));
+        let retained = self.random.range(0, 4);
+        let upto = Position(upto.0.saturating_sub(retained));
         let before = |entries| Position(upto.0.saturating_sub(entries));
-        let beyond = Beyond { behind: before(LOG_KEPT_ENTRIES), copied: before(2 * LOG_KEPT_ENTRIES) };
-        self.node_step(id, NodeEvent::Compact { shard, upto, beyond })
+        let beyond = RetentionCutoff {
+            lagging: before(LOG_RETAINED_ENTRIES),
+            snapshot: before(2 * LOG_RETAINED_ENTRIES),
+        };
+        self.node_step(id, NodeEvent::Compact { shard, upto, retention: beyond })
     }
 
-    /// Lets a leader core take an event, and does what it says.
+    /// Passes an event to a leader core and executes the resulting commands.
     pub(super) fn leader_step(&mut self, id: NodeId, event: LeaderEvent) -> Result<(), Violation> {
-        self.notice_standstill(id)?;
+        self.notify_clock_freeze(id)?;
         let now = self.clock(id);
         let mut commands = Vec::new();
         let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) else {
             return Ok(());
         };
         process.leader.step(now, &process.applied.control, event, &mut commands);
-        self.lead(id, commands)
+        self.execute_leader_commands(id, commands)
     }
 
-    /// Does what a leader core says.
-    pub(super) fn lead(&mut self, id: NodeId, commands: Vec<LeaderCommand>) -> Result<(), Violation> {
-        let leads = self.nodes.get(&id).and_then(|node| node.process.as_ref()?.leads);
+    pub(super) fn execute_leader_commands(
+        &mut self,
+        id: NodeId,
+        commands: Vec<LeaderCommand>,
+    ) -> Result<(), Violation> {
+        let leads = self.nodes.get(&id).and_then(|node| node.process.as_ref()?.leader_term);
         for command in commands {
             match command {
                 LeaderCommand::Send { to, message } => {
-                    self.send(id, to, Wire::Peer(PeerMessage::FromLeader(message)));
+                    self.send(id, to, WireMessage::Peer(PeerMessage::FromLeader(message)));
                 }
-                LeaderCommand::Propose { ticket, changes } => {
-                    self.note(|| format!("{id} proposes {changes:?}"));
+                LeaderCommand::Propose { write_id: ticket, changes } => {
+                    self.log_trace(|| format!("{id} proposes {changes:?}"));
                     let term = leads.unwrap_or_default();
-                    self.begin_write(Write {
+                    self.start_write(ControlWrite {
                         from: id,
                         term,
-                        decision: Decision::Propose(changes),
+                        decision: LeaderDecision::Propose(changes),
                         ticket: Some(ticket),
                     });
                 }
-                LeaderCommand::Commit { ticket, epoch, term, shards } => {
-                    self.note(|| format!("{id} commits {epoch} for {shards:?} in term {term}"));
-                    let decision = Decision::Commit(term, epoch, shards);
+                LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
+                    self.log_trace(|| format!("{id} commits {epoch} for {shards:?} in term {term}"));
+                    let decision = LeaderDecision::Commit(term, epoch, shards);
                     let term = leads.unwrap_or_default();
-                    self.begin_write(Write { from: id, term, decision, ticket: Some(ticket) });
+                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
                 }
-                LeaderCommand::BoundLeases { .. } if !self.log.at_level_4 => {}
-                LeaderCommand::BoundLeases { ticket, term, ms } => {
-                    self.note(|| format!("{id} lets leases run for {ms} ms, in term {term}"));
-                    let decision = Decision::BoundLeases(term, ms);
+                LeaderCommand::SetLeaseBound { .. } if !self.log.at_level_4 => {}
+                LeaderCommand::SetLeaseBound { write_id: ticket, term, ms } => {
+                    self.log_trace(|| format!("{id} lets leases run for {ms} ms, in term {term}"));
+                    let decision = LeaderDecision::BoundLeases(term, ms);
                     let term = leads.unwrap_or_default();
-                    self.begin_write(Write { from: id, term, decision, ticket: Some(ticket) });
+                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
                 }
-                LeaderCommand::Quarantine { ticket, node, outages, .. } => {
-                    self.note(|| format!("{id} has {node} quarantined after {outages} outages"));
+                LeaderCommand::Quarantine { write_id: ticket, node, outages, .. } => {
+                    self.log_trace(|| format!("{id} has {node} quarantined after {outages} outages"));
                     let mut members = self.log.newest.members.clone();
                     let live = |member: &&mut Member| {
-                        member.replica.node == node && member.standing == Standing::Live
+                        member.replica.node == node && member.status == MemberStatus::Live
                     };
                     members
                         .iter_mut()
                         .filter(live)
-                        .for_each(|member| member.standing = Standing::Quarantined);
-                    let (decision, term) = (Decision::Members(members), leads.unwrap_or_default());
-                    self.begin_write(Write { from: id, term, decision, ticket: Some(ticket) });
+                        .for_each(|member| member.status = MemberStatus::Quarantined);
+                    let (decision, term) = (LeaderDecision::Members(members), leads.unwrap_or_default());
+                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
                 }
-                LeaderCommand::Alarm(alarm) => self.note(|| format!("{id}: {alarm:?}")),
+                LeaderCommand::Alarm(alarm) => self.log_trace(|| format!("{id}: {alarm:?}")),
             }
         }
         Ok(())

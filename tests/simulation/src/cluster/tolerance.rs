@@ -7,12 +7,12 @@ use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::plan::Zone;
 use shardloom_sharding::tolerance::{Availability, NodeCondition, Topology};
 
-use super::Setup;
-use super::control_log::{Decision, Write};
+use super::SimulationConfig;
+use super::control_log::{ControlWrite, LeaderDecision};
 use super::oracle::Violation;
-use super::world::{MS, World};
+use super::simulation::{ClusterSimulation, MS};
 use crate::random::Random;
-use crate::rules::Without;
+use crate::rules::WithoutRule;
 
 /// How long a cluster may take to accept writes on all shards after a failure, in ms.
 const RECOVERY_MS: u64 = 20_000;
@@ -38,23 +38,21 @@ pub struct Coverage {
     pub fatal_failures: usize,
 }
 
-/// Runs a cluster with random voters, replicas and zones through successive failures.
-///
-/// # Errors
-/// A prediction is wrong, or the protocol breaks a guarantee.
-pub fn run_failures(rules: Without, seed: u64, trace: bool) -> Result<Coverage, Violation> {
+/// Runs a cluster with random voters, replicas and zones through successive failures. Fails if a prediction
+/// is wrong or the protocol breaks a guarantee.
+pub fn run_failures(rules: WithoutRule, seed: u64, trace: bool) -> Result<Coverage, Violation> {
     let mut random = Random::new(seed);
     let nodes = random.range(3, 7);
-    let setup = Setup {
+    let setup = SimulationConfig {
         nodes,
         voters: nodes.min(*random.pick(&[3, 5, 5])),
         shards: random.range(4, 8) as u32,
         replicas: *random.pick(&[1, 2, 3, 3, 3, 4, 5]),
         call_every_ms: 40,
-        ..Setup::of_seed(rules, seed)
+        ..SimulationConfig::from_seed(rules, seed)
     };
-    let mut world = World::new(setup, seed, trace);
-    world.calm = true;
+    let mut world = ClusterSimulation::new(setup, seed, trace);
+    world.faults_disabled = true;
     let mut scenario = Scenario { world, failed: BTreeSet::new(), coverage: Coverage::default() };
     scenario.expect_recovery("the start")?;
     scenario.assign_zones()?;
@@ -70,7 +68,7 @@ pub fn run_failures(rules: Without, seed: u64, trace: bool) -> Result<Coverage, 
 }
 
 struct Scenario {
-    world: World,
+    world: ClusterSimulation,
     failed: BTreeSet<NodeId>,
     coverage: Coverage,
 }
@@ -79,14 +77,14 @@ impl Scenario {
     fn advance(&mut self, ms: u64) -> Result<(), Violation> {
         let end = self.world.now + ms * MS;
         while self.world.now < end {
-            self.world.next()?;
+            self.world.run_next_event()?;
         }
         Ok(())
     }
 
-    fn append(&mut self, decision: Decision) {
+    fn append(&mut self, decision: LeaderDecision) {
         if let Some(from) = self.world.log.leader {
-            self.world.begin_write(Write { from, term: self.world.log.term, decision, ticket: None });
+            self.world.start_write(ControlWrite { from, term: self.world.log.term, decision, ticket: None });
         }
     }
 
@@ -97,7 +95,7 @@ impl Scenario {
         for member in &mut members {
             member.zone = Zone(self.world.random.range(1, zones) as u32);
         }
-        self.append(Decision::Members(members));
+        self.append(LeaderDecision::Members(members));
         let delay = self.world.random.range(20, 1_000);
         self.advance(delay)
     }
@@ -157,7 +155,7 @@ impl Scenario {
             }
         }
         // Like a deploy, an empty proposal moves no shard, but later grants depend on it.
-        self.append(Decision::Propose(Vec::new()));
+        self.append(LeaderDecision::Propose(Vec::new()));
     }
 
     /// Crashes nodes whose loss is predicted to be fatal.
@@ -185,7 +183,7 @@ impl Scenario {
         }
     }
 
-    /// Whether every shard commits a write on a healthy owner in time.
+    /// Returns whether every shard commits a write on a healthy owner in time.
     fn recovers(&mut self) -> Result<bool, Violation> {
         let deadline = self.world.now + RECOVERY_MS * MS;
         while self.world.now < deadline {
@@ -199,10 +197,10 @@ impl Scenario {
     fn probe(&mut self) -> Result<bool, Violation> {
         let mut writes = Vec::new();
         for shard in (0..self.world.setup.shards).map(ShardId) {
-            let Some(owner) = self.world.some_owner(shard) else { continue };
+            let Some(owner) = self.world.pick_owner(shard) else { continue };
             let before = self.world.nodes[&owner].disk.shards[shard.index()].last();
             self.world.writes += 1;
-            self.world.carry_out(owner, shard, self.world.writes)?;
+            self.world.execute_write(owner, shard, self.world.writes)?;
             writes.push((shard, owner, before));
         }
         self.advance(PROBE_MS)?;

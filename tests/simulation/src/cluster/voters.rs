@@ -1,92 +1,92 @@
-//! Who votes. That changes while the cluster runs, and a leader that is cut off tries to change it, too: it
-//! writes down new voters, which count for it at once, though they are never committed.
+//! Raft membership. The voters change while the cluster runs. A partitioned leader also tries to change them:
+//! it appends a new voter set, which it uses immediately although it is never committed.
 
 use std::collections::BTreeSet;
 
 use shardloom_sharding::ids::{NodeId, Term};
 
 use super::oracle::Violation;
-use super::queue::Event;
-use super::world::{MS, World};
+use super::queue::ClusterEvent;
+use super::simulation::{ClusterSimulation, MS};
 
-impl World {
-    pub(super) fn linked(&self, a: NodeId, b: NodeId) -> bool {
-        !self.cut.contains(&(a, b)) && !self.cut.contains(&(b, a))
+impl ClusterSimulation {
+    pub(super) fn are_linked(&self, a: NodeId, b: NodeId) -> bool {
+        !self.cut_links.contains(&(a, b)) && !self.cut_links.contains(&(b, a))
     }
 
-    /// Whether a node runs and is not paused.
+    /// Returns whether a node is running and not paused.
     pub(super) fn is_up(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(|node| node.process.is_some() && node.paused.is_none())
     }
 
-    /// Everybody who votes.
+    /// Returns the union of all voter sets.
     pub(super) fn voters(&self) -> Vec<NodeId> {
         let voters: BTreeSet<NodeId> = self.log.voters.iter().flatten().copied().collect();
         voters.into_iter().collect()
     }
 
-    /// The voters that hear a node and are heard by it, itself included.
-    pub(super) fn reachable(&self, id: NodeId) -> Vec<NodeId> {
+    /// Returns the voters that a node can reach in both directions, including itself.
+    pub(super) fn reachable_voters(&self, id: NodeId) -> Vec<NodeId> {
         let mut voters = self.voters();
-        voters.retain(|other| self.is_up(*other) && (*other == id || self.linked(id, *other)));
+        voters.retain(|other| self.is_up(*other) && (*other == id || self.are_linked(id, *other)));
         voters
     }
 
-    /// Whether a node can lead: it reaches a majority of each set of voters.
+    /// Returns whether a node can reach a majority of each voter set, as a leader must.
     pub(super) fn has_majority(&self, id: NodeId) -> bool {
-        self.is_up(id) && are_majority(&self.log.voters, &self.reachable(id), 0)
+        self.is_up(id) && are_majority(&self.log.voters, &self.reachable_voters(id), 0)
     }
 
-    /// The leader of a term takes the next step of a change of voters: it writes down the old and the new
-    /// ones, who must agree on that, and then the new ones alone. Each step waits for the one before to be
+    /// Takes the next step of a voter change (joint consensus). The leader appends the old and new sets,
+    /// which must both agree, and then the new set alone. Each step waits until the previous one is
     /// committed.
     pub(super) fn change_voters(&mut self, id: NodeId, term: Term) -> Result<(), Violation> {
-        let leads = |world: &World| {
+        let leads = |world: &ClusterSimulation| {
             let process = world.nodes.get(&id).and_then(|node| node.process.as_ref());
-            process.filter(|process| process.leads == Some(term)).map(|process| process.voters.clone())
+            process.filter(|process| process.leader_term == Some(term)).map(|process| process.voters.clone())
         };
         let Some(mut voters) = leads(self) else { return Ok(()) };
-        let at_the_end = self.log.leader == Some(id) && self.log.term == term;
+        let is_current_leader = self.log.leader == Some(id) && self.log.term == term;
         if voters != self.log.voters {
-            if at_the_end && self.is_up(id) && are_majority(&voters, &self.all_reachable(id), 0) {
-                self.note(|| format!("{voters:?} vote from now on"));
+            if is_current_leader && self.is_up(id) && are_majority(&voters, &self.reachable_nodes(id), 0) {
+                self.log_trace(|| format!("{voters:?} vote from now on"));
                 self.log.voters.clone_from(&voters);
             }
         } else if let [_, new] = &voters[..] {
             voters = vec![new.clone()];
         } else {
             voters.push(self.new_voters(id, voters[0].len()));
-            self.note(|| format!("{id} writes down new voters, {:?}", voters[1]));
+            self.log_trace(|| format!("{id} writes down new voters, {:?}", voters[1]));
         }
         let done = voters.len() == 1 && voters == self.log.voters;
         if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
             process.voters = voters;
         }
         if !done {
-            self.queue.push(self.now + self.random.range(50, 300) * MS, Event::Voters(id, term));
+            self.queue.push(self.now + self.random.range(50, 300) * MS, ClusterEvent::ChangeVoters(id, term));
         }
         Ok(())
     }
 
-    /// All nodes that hear a node and are heard by it, whether they vote or not, itself included.
-    fn all_reachable(&self, id: NodeId) -> Vec<NodeId> {
+    /// Returns all nodes, voters or not, that a node can reach in both directions, including itself.
+    fn reachable_nodes(&self, id: NodeId) -> Vec<NodeId> {
         let nodes = self.nodes.keys().copied();
-        nodes.filter(|other| *other == id || self.is_up(*other) && self.linked(id, *other)).collect()
+        nodes.filter(|other| *other == id || self.is_up(*other) && self.are_linked(id, *other)).collect()
     }
 
-    /// As many as before, first of all those whom the leader hears.
+    /// Picks `count` voters, preferring nodes that the leader can reach.
     fn new_voters(&self, leader: NodeId, count: usize) -> BTreeSet<NodeId> {
-        let heard = self.all_reachable(leader);
+        let reachable = self.reachable_nodes(leader);
         let mut order: Vec<NodeId> = self.nodes.keys().copied().collect();
-        order.sort_by_key(|id| (*id != leader, !heard.contains(id), std::cmp::Reverse(*id)));
+        order.sort_by_key(|id| (*id != leader, !reachable.contains(id), std::cmp::Reverse(*id)));
         order.into_iter().take(count).collect()
     }
 }
 
-/// Whether these nodes are a majority of each set, and `spare` more.
+/// Returns whether `nodes` contains a majority of each set, plus `spare` more members.
 pub(super) fn are_majority(sets: &[BTreeSet<NodeId>], nodes: &[NodeId], spare: usize) -> bool {
     sets.iter().all(|set| {
-        let there = nodes.iter().filter(|node| set.contains(node)).count();
-        there * 2 > set.len() + spare * 2
+        let present = nodes.iter().filter(|node| set.contains(node)).count();
+        present * 2 > set.len() + spare * 2
     })
 }

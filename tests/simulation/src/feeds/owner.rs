@@ -1,110 +1,113 @@
-//! The owner of the object: its call, its questions, and what waits for commits. The lock of the object is modelled.
+//! The object's owner: its running call, its queries and its output gate. The object's lock is modelled.
 
 use std::collections::BTreeSet;
 
-use shardloom_objects::questions::answered_after;
+use shardloom_objects::queries::reply_gate;
 use shardloom_objects::{Write, feed};
-use shardloom_protocol::live::{Entry, Event, EventId, Hint, News};
+use shardloom_protocol::live::{EphemeralEvent, EventId, FeedEntry, FeedEvent, FeedNotification};
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
-use super::{NODES, Packet};
+use super::{FeedPacket, NODES};
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::Without;
-use crate::shard_log::{ShardLog, list_of, row_of, row_with};
+use crate::rules::WithoutRule;
+use crate::shard_log::{ShardLog, append_number, append_numbers, read_list};
 
 const KEY: &str = "b7";
-/// The row with the state.
+/// The row that holds the state.
 pub(super) const NUMBERS: &str = "numbers";
-/// The row with all balances that there have been. No event tells of them.
+/// The row that holds the history of balances. No durable event reports them.
 pub(super) const BALANCE: &str = "balance";
-/// The row with the length of the state when the first client was banned.
+/// The row that holds the length of the state at the time the first client was banned.
 pub(super) const BANS: &str = "bans";
 
-/// What a call does.
 #[derive(Clone, Copy)]
-pub(super) enum Call {
-    /// Adds so many numbers, each with its event.
-    Publishes(u64),
+pub(super) enum FeedCall {
+    /// Appends this many numbers and publishes an event for each.
+    Publish(u64),
     /// Changes the balance.
-    Pays,
-    /// Adds a number by hand, which removes the feed.
-    Mends,
+    Pay,
+    /// Appends a number manually, which removes the feed.
+    EditState,
     /// Bans the first client.
-    Bans,
+    Ban,
 }
 
-/// A batch, and the news that it makes.
-type Made = (Vec<Write>, Option<News>);
+/// A batch and the notification that it produces.
+type PreparedBatch = (Vec<Write>, Option<FeedNotification>);
 
-struct Question {
+struct PendingQuery {
     client: usize,
     number: u64,
     after: Option<EventId>,
-    /// The state, once it is read. None for who is banned.
+    /// The state, once it has been read. The inner value is `None` for a banned client.
     read: Option<Option<Vec<u64>>>,
 }
 
-pub(super) struct Owner {
-    rules: Without,
+pub(super) struct FeedOwner {
+    rules: WithoutRule,
     pub(super) log: ShardLog,
     random: Random,
-    numbers: u64,
-    /// The call under way, and its batch where that is made too early.
-    call: Option<(Call, Option<Made>)>,
-    questions: Vec<Question>,
-    /// The nodes that get news.
-    audience: BTreeSet<usize>,
-    /// What leaves once the log is committed so far; an answer with the place that its client has named.
-    gated: Vec<(Position, Packet, Option<EventId>)>,
+    last_number: u64,
+    /// The running call, and its batch if that was built too early.
+    call: Option<(FeedCall, Option<PreparedBatch>)>,
+    queries: Vec<PendingQuery>,
+    /// The nodes that receive notifications.
+    subscribed_nodes: BTreeSet<usize>,
+    /// Packets held until the log is committed up to their position. A reply also has the cursor that its
+    /// client sent.
+    gated: Vec<(Position, FeedPacket, Option<EventId>)>,
 }
 
-impl Owner {
-    pub(super) fn new(rules: Without, seed: u64) -> Owner {
-        let (call, questions, audience, gated) = Default::default();
-        Owner {
+impl FeedOwner {
+    pub(super) fn new(rules: WithoutRule, seed: u64) -> FeedOwner {
+        let (call, queries, subscribed_nodes, gated) = Default::default();
+        FeedOwner {
             rules,
             log: ShardLog::new(),
             random: Random::new(!seed),
-            numbers: 0,
+            last_number: 0,
             call,
-            questions,
-            audience,
+            queries,
+            subscribed_nodes,
             gated,
         }
     }
 
-    pub(super) fn begin(&mut self, call: Call) {
+    pub(super) fn start_call(&mut self, call: FeedCall) {
         self.call.get_or_insert((call, None));
     }
 
-    pub(super) fn ask(&mut self, client: usize, number: u64, after: Option<EventId>) {
-        self.questions.push(Question { client, number, after, read: None });
+    pub(super) fn start_query(&mut self, client: usize, number: u64, after: Option<EventId>) {
+        self.queries.push(PendingQuery { client, number, after, read: None });
     }
 
-    /// The call under way shows how many events there are, and the balance.
-    pub(super) fn hint(&mut self) -> Result<(), Violation> {
+    /// Sends an ephemeral event from the running call, with the event count and the balance.
+    pub(super) fn send_ephemeral_event(&mut self) -> Result<(), Violation> {
         let rows = self.log.rows();
         let Some(after) = feed::head(rows, KEY)?.filter(|_| self.call.is_some()) else { return Ok(()) };
-        let balance = list_of(rows, BALANCE).last().map(u64::to_string).unwrap_or_default();
-        let event = event(format!("{} {balance}", list_of(rows, NUMBERS).len()));
-        self.tell(feed::hinted_after(self.rules, self.log.last()), News::Hint(Hint { after, event }));
+        let balance = read_list(rows, BALANCE).last().map(u64::to_string).unwrap_or_default();
+        let event = event(format!("{} {balance}", read_list(rows, NUMBERS).len()));
+        self.notify(
+            feed::ephemeral_event_gate(self.rules, self.log.last()),
+            FeedNotification::Hint(EphemeralEvent { after, event }),
+        );
         Ok(())
     }
 
-    pub(super) fn go_on_with_call(&mut self) -> Result<(), Violation> {
-        let is_asked = self.questions.iter().any(|question| question.read.is_some());
+    pub(super) fn advance_call(&mut self) -> Result<(), Violation> {
+        let is_query_running = self.queries.iter().any(|query| query.read.is_some());
         match self.call.take() {
             Some((call, None)) if !self.rules.holds(Rule::KeptOnceFollowed) => {
-                self.call = Some((call, Some(self.make(call)?)));
+                self.call = Some((call, Some(self.prepare_batch(call)?)));
             }
-            call if is_asked && self.rules.holds(Rule::PlaceWithState) => self.call = call,
-            Some((call, made)) => {
-                let (batch, news) = made.map_or_else(|| self.make(call), Ok)?;
+            call if is_query_running && self.rules.holds(Rule::PlaceWithState) => self.call = call,
+            Some((call, prepared)) => {
+                let (batch, notification) = prepared.map_or_else(|| self.prepare_batch(call), Ok)?;
                 self.log.write(batch);
-                if let Some(news) = news {
-                    self.tell(feed::told_after(self.rules, self.log.last()), news);
+                if let Some(notification) = notification {
+                    self.notify(feed::event_gate(self.rules, self.log.last()), notification);
                 }
             }
             None => {}
@@ -112,83 +115,89 @@ impl Owner {
         Ok(())
     }
 
-    fn make(&mut self, call: Call) -> Result<Made, Violation> {
-        let (rows, first) = (self.log.rows(), self.numbers + 1);
-        self.numbers += if let Call::Publishes(count) = call { count } else { 1 };
-        let new: Vec<u64> = (first..=self.numbers).collect();
+    fn prepare_batch(&mut self, call: FeedCall) -> Result<PreparedBatch, Violation> {
+        let (rows, first) = (self.log.rows(), self.last_number + 1);
+        self.last_number += if let FeedCall::Publish(count) = call { count } else { 1 };
+        let new: Vec<u64> = (first..=self.last_number).collect();
         let (write, staged) = match call {
-            Call::Pays => return Ok((vec![row_of(rows, BALANCE, first)], None)),
-            Call::Mends => (row_of(rows, NUMBERS, first), feed::removed()),
-            Call::Bans => {
-                let events = list_of(rows, NUMBERS).len() as u64;
-                (row_of(rows, BANS, events), feed::staged(&[Entry::Recheck("*".into())]))
+            FeedCall::Pay => return Ok((vec![append_number(rows, BALANCE, first)], None)),
+            FeedCall::EditState => (append_number(rows, NUMBERS, first), feed::staged_removal()),
+            FeedCall::Ban => {
+                let events = read_list(rows, NUMBERS).len() as u64;
+                (append_number(rows, BANS, events), feed::stage_entries(&[FeedEntry::Recheck("*".into())]))
             }
-            Call::Publishes(_) => {
-                let events: Vec<Entry> =
-                    new.iter().map(|number| Entry::Event(event(number.to_string()))).collect();
-                (row_with(rows, NUMBERS, &new), feed::staged(&events))
+            FeedCall::Publish(_) => {
+                let events: Vec<FeedEntry> =
+                    new.iter().map(|number| FeedEntry::Event(event(number.to_string()))).collect();
+                (append_numbers(rows, NUMBERS, &new), feed::stage_entries(&events))
             }
         };
-        let (mut batch, news) = feed::kept(self.rules, rows, (KEY, staged), self.random.bits() as u32)?;
+        let (mut batch, notification) =
+            feed::resolve_staged(self.rules, rows, (KEY, staged), self.random.bits() as u32)?;
         batch.push(write);
-        Ok((batch, news))
+        Ok((batch, notification))
     }
 
-    /// One of the questions reads the state, or gets its place.
-    pub(super) fn go_on_with_question(&mut self, which: usize) -> Result<(), Violation> {
-        let Some(at) = which.checked_rem(self.questions.len()) else { return Ok(()) };
-        let Question { client, number, after, .. } = self.questions[at];
-        let Some(state) = self.questions[at].read.take() else {
-            let is_banned = client == 0 && !list_of(self.log.rows(), BANS).is_empty();
-            self.questions[at].read = Some((!is_banned).then(|| list_of(self.log.rows(), NUMBERS)));
+    /// Advances one query, which either reads the state or obtains its cursor.
+    pub(super) fn advance_query(&mut self, which: usize) -> Result<(), Violation> {
+        let Some(at) = which.checked_rem(self.queries.len()) else { return Ok(()) };
+        let PendingQuery { client, number, after, .. } = self.queries[at];
+        let Some(state) = self.queries[at].read.take() else {
+            let is_banned = client == 0 && !read_list(self.log.rows(), BANS).is_empty();
+            self.queries[at].read = Some((!is_banned).then(|| read_list(self.log.rows(), NUMBERS)));
             return Ok(());
         };
-        self.questions.remove(at);
+        self.queries.remove(at);
         let head = match feed::head(self.log.rows(), KEY)? {
             Some(head) => head,
             None => {
-                let (head, batch) = feed::begun(self.rules, KEY, self.random.bits() as u32, 0)?;
+                let (head, batch) = feed::create(self.rules, KEY, self.random.bits() as u32, 0)?;
                 self.log.write(batch);
                 head
             }
         };
-        self.audience.insert(client % NODES);
-        let place = feed::place_of(self.rules, self.log.rows(), (KEY, head), after)?;
-        let answer = Packet::Answer(client, number, state.map(|state| (state, place)));
-        self.gated.push((answered_after(self.rules, self.log.last()), answer, after));
+        self.subscribed_nodes.insert(client % NODES);
+        let cursor = feed::resume_cursor(self.rules, self.log.rows(), (KEY, head), after)?;
+        let reply = FeedPacket::Reply(client, number, state.map(|state| (state, cursor)));
+        self.gated.push((reply_gate(self.rules, self.log.last()), reply, after));
         Ok(())
     }
 
-    pub(super) fn follow(&mut self, node: usize, place: EventId) -> Result<(), Violation> {
-        self.audience.insert(node);
-        let behind = Packet::Behind(node, place, feed::behind(self.rules, self.log.rows(), KEY, place)?);
-        self.gated.push((feed::told_after(self.rules, self.log.last()), behind, None));
+    pub(super) fn subscribe(&mut self, node: usize, cursor: EventId) -> Result<(), Violation> {
+        self.subscribed_nodes.insert(node);
+        let catch_up =
+            FeedPacket::CatchUp(node, cursor, feed::read_backlog(self.rules, self.log.rows(), KEY, cursor)?);
+        self.gated.push((feed::event_gate(self.rules, self.log.last()), catch_up, None));
         Ok(())
     }
 
-    fn tell(&mut self, upto: Position, news: News) {
-        self.gated.extend(self.audience.iter().map(|node| (upto, Packet::News(*node, news.clone()), None)));
+    fn notify(&mut self, upto: Position, notification: FeedNotification) {
+        self.gated.extend(
+            self.subscribed_nodes
+                .iter()
+                .map(|node| (upto, FeedPacket::Notification(*node, notification.clone()), None)),
+        );
     }
 
-    /// What may leave by now.
-    pub(super) fn release(&mut self) -> Vec<Packet> {
+    /// Returns the packets that may now pass the output gate.
+    pub(super) fn release(&mut self) -> Vec<FeedPacket> {
         let committed = self.log.committed();
         self.gated.extract_if(.., |(upto, ..)| *upto <= committed).map(|(_, packet, _)| packet).collect()
     }
 
-    /// Another owner knows what is in its log, and nothing else. Questions are routed to it.
-    pub(super) fn change(&mut self, random: &mut Random) {
+    /// Fails over to a new owner, which has only its log. Pending queries are routed to it.
+    pub(super) fn fail_over(&mut self, random: &mut Random) {
         self.log.change_owner(random);
-        (self.call, self.audience) = Default::default();
-        self.questions.iter_mut().for_each(|question| question.read = None);
+        (self.call, self.subscribed_nodes) = Default::default();
+        self.queries.iter_mut().for_each(|query| query.read = None);
         for (_, packet, after) in std::mem::take(&mut self.gated) {
-            if let Packet::Answer(client, number, _) = packet {
-                self.ask(client, number, after);
+            if let FeedPacket::Reply(client, number, _) = packet {
+                self.start_query(client, number, after);
             }
         }
     }
 }
 
-fn event(data: String) -> Event {
-    Event { topic: "added".into(), data }
+fn event(data: String) -> FeedEvent {
+    FeedEvent { topic: "added".into(), data }
 }

@@ -1,28 +1,34 @@
-//! What people do to the receiving workload and to the cluster, while messages are under way.
+//! Operator actions on the receiving workload and the cluster while messages are in flight.
 
-use shardloom_objects::messages::History;
+use shardloom_objects::messages::RestoreHistory;
 use shardloom_sharding::ids::ShardId;
 
-use super::shards::{Log, State};
-use super::{KEYS, Pending, World};
+use super::shards::{ShardState, StateLog};
+use super::{KEYS, MessageSimulation, SenderOperation};
 
-/// What the control log says.
+/// The applied state of the control log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Control {
-    /// Its last entry.
+pub(super) struct ControlState {
+    /// The index of the last entry.
     pub(super) index: u64,
     pub(super) is_deployed: bool,
     /// The receiver's shard function: the shard of each key.
     pub(super) shards: [Option<ShardId>; KEYS],
-    /// When the receiver's state was last deleted.
-    pub(super) erased: u64,
-    pub(super) history: History,
+    /// The index at which the receiver's state was last deleted.
+    pub(super) deleted_at: u64,
+    pub(super) history: RestoreHistory,
 }
 
-impl Control {
-    pub(super) fn new() -> Control {
+impl ControlState {
+    pub(super) fn new() -> ControlState {
         let shards = std::array::from_fn(|key| Some(ShardId(key as u32 % 2)));
-        Control { index: 1, is_deployed: true, shards, erased: 0, history: History::default() }
+        ControlState {
+            index: 1,
+            is_deployed: true,
+            shards,
+            deleted_at: 0,
+            history: RestoreHistory::default(),
+        }
     }
 
     pub(super) fn shard_of(&self, key: &str) -> Option<ShardId> {
@@ -30,15 +36,15 @@ impl Control {
     }
 
     pub(super) fn is_deleted_since(&self, origin: u64, known: u64) -> bool {
-        self.history.is_deleted_since(self.erased, origin, known)
+        self.history.is_deleted_since(self.deleted_at, origin, known)
     }
 }
 
-/// A backup that is being made: the receivers that it has copied. The sender comes last.
-pub(super) type Backup = Vec<State>;
+/// A backup in progress: the receiver states copied so far. The sender is copied last.
+pub(super) type Backup = Vec<ShardState>;
 
-impl World {
-    pub(super) fn operate(&mut self) {
+impl MessageSimulation {
+    pub(super) fn run_operator_action(&mut self) {
         match self.random.range(0, 9) {
             0..3 => self.deploy(!self.control.is_deployed),
             3 => self.delete_state(),
@@ -50,29 +56,30 @@ impl World {
     pub(super) fn deploy(&mut self, is_deployed: bool) {
         self.control.is_deployed = is_deployed;
         self.control.index += 1;
-        self.pending.push(Pending::Deployed);
+        self.pending.push(SenderOperation::Deployed);
     }
 
     fn delete_state(&mut self) {
         self.deploy(false);
-        self.control.erased = self.control.index;
-        self.deleted = self.numbers;
+        self.control.deleted_at = self.control.index;
+        self.last_before_delete = self.last_message;
         self.backup = None;
-        self.receivers.iter_mut().for_each(|log| log.write(|state| *state = State::default()));
+        self.receivers.iter_mut().for_each(|log| log.write(|state| *state = ShardState::default()));
         self.receivers.iter_mut().for_each(|log| while log.commit() {});
     }
 
-    /// It changes only where the workload keeps nothing.
+    /// Changes the shard function, but only while the workload has no stored state.
     fn change_shard_function(&mut self) {
         if self.backup.is_none() && self.receivers.iter().all(|log| log.state().rows.0.is_empty()) {
             let shards = [None, Some(ShardId(0)), Some(ShardId(1))];
             self.control.shards = [(); KEYS].map(|()| *self.random.pick(&shards));
-            self.moved = self.numbers;
+            self.last_before_move = self.last_message;
             self.deploy(true);
         }
     }
 
-    /// One more step of a backup; with the last it is over, or is restored into a cluster whose logs begin anew.
+    /// Advances a backup by one step. The last step either ends the backup or restores it into a cluster with
+    /// new logs.
     fn back_up(&mut self) {
         let Some(copied) = &mut self.backup else { return self.backup = Some(Vec::new()) };
         if let Some(next) = self.receivers.get(copied.len()) {
@@ -82,15 +89,17 @@ impl World {
         if self.random.permille(300) {
             return;
         }
-        self.sender = Log::new(self.sender.committed_state().clone());
-        self.receivers = copied.into_iter().map(Log::new).collect();
-        // A message for a state that was deleted, and that has not left its sender yet, is restored with the others.
-        self.taken_back
-            .extend(self.sender.state().messages.iter().filter(|sent| sent.number <= self.deleted));
-        let history = History { origin: self.control.history.origin + 1, restored: Some(1) };
-        self.control = Control { index: 1, erased: 0, history, ..self.control };
+        self.sender = StateLog::new(self.sender.committed_state().clone());
+        self.receivers = copied.into_iter().map(StateLog::new).collect();
+        // A message addressed to a deleted state is restored with the others if it has not left its sender
+        // yet.
+        self.optional.extend(
+            self.sender.state().messages.iter().filter(|sent| sent.number <= self.last_before_delete),
+        );
+        let history = RestoreHistory { origin: self.control.history.origin + 1, restored: Some(1) };
+        self.control = ControlState { index: 1, deleted_at: 0, history, ..self.control };
         self.network.clear();
-        self.answers.clear();
-        self.begin_to_serve();
+        self.replies.clear();
+        self.take_ownership();
     }
 }

@@ -1,168 +1,190 @@
-//! The sending shard's owner: the shell around the product's [`Channels`] and [`outbox`], with time between all its steps.
+//! The owner of the sending shard: an I/O shell around the production [`DeliveryScheduler`] and [`outbox`],
+//! with a delay between any two steps.
 
 use anyhow::{Context, Result};
 use shardloom_objects::Write;
-use shardloom_objects::channels::{Channels, Held, Progress, Way};
-use shardloom_objects::key_layout::{OUTBOX, Space};
-use shardloom_objects::messages::{Channel, Sent, encode};
-use shardloom_objects::outbox::{self, ASIDE, Naming, Parcel};
-use shardloom_objects::turns::Place;
+use shardloom_objects::channels::{BlockReason, ChannelId, DeliveryProgress, DeliveryScheduler};
+use shardloom_objects::key_layout::{KeySpace, OUTBOX};
+use shardloom_objects::messages::{Channel, SentMessage, encode};
+use shardloom_objects::outbox::{self, DeliveryBatch, MessageNamer, UNROUTABLE};
+use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_sharding::ids::{Position, ShardId};
 
-use super::operator::Control;
-use super::shards::Message;
-use super::{KEYS, OWN_ROWS, World};
+use super::operator::ControlState;
+use super::shards::TrackedMessage;
+use super::{KEYS, MessageSimulation, OWN_ROWS};
 
-/// Deliveries at once: fewer than there are channels.
-pub(super) const AT_ONCE: usize = 2;
+/// The maximum number of concurrent deliveries, which is less than the number of channels.
+pub(super) const DELIVERIES_MAX: usize = 2;
 
-/// What is under way on the owner.
-pub(super) enum Pending {
-    /// News of a write, and of a deploy.
-    Written(Way),
+/// An operation in progress on the owner.
+pub(super) enum SenderOperation {
+    /// Notifications of a write and of a deploy.
+    Written(ChannelId),
     Deployed,
-    /// A delivery has begun.
-    Begun(Way),
-    /// It has read a parcel, by this control state, and waits for the commit.
-    Read(Way, Parcel, Control, Position),
-    /// It waits for the answer to the request of this number.
-    Sent(Way, Parcel, u64),
-    /// It is over.
-    Ended(Way, Result<Progress, Held>),
+    /// A delivery has started.
+    Started(ChannelId),
+    /// The delivery has read a batch under this control state and is waiting for the commit.
+    Read(ChannelId, DeliveryBatch, ControlState, Position),
+    /// The delivery is waiting for the reply to the request with this number.
+    Sent(ChannelId, DeliveryBatch, u64),
+    /// The delivery has finished.
+    Finished(ChannelId, Result<DeliveryProgress, BlockReason>),
 }
 
-fn place() -> Place {
-    Place { shard: ShardId(9), workload: "from".into() }
+fn sender_location() -> WorkloadShard {
+    WorkloadShard { shard: ShardId(9), workload: "from".into() }
 }
 
-impl World {
-    /// Another node owns the shard, and knows nothing but its rows.
-    pub(super) fn begin_to_serve(&mut self) {
-        (self.channels, self.pending) = (Channels::new(AT_ONCE), Vec::new());
-        let ways = outbox::ways(&self.sender.state().rows, &place()).expect(OWN_ROWS);
-        self.pending.extend(ways.into_iter().map(Pending::Written));
+impl MessageSimulation {
+    /// Starts serving the shard as a new owner, which has only the stored rows.
+    pub(super) fn take_ownership(&mut self) {
+        (self.channels, self.pending) = (DeliveryScheduler::new(DELIVERIES_MAX), Vec::new());
+        let routes = outbox::list_channels(&self.sender.state().rows, &sender_location()).expect(OWN_ROWS);
+        self.pending.extend(routes.into_iter().map(SenderOperation::Written));
     }
 
-    /// A call sends some messages. Some are so long that a parcel has few.
+    /// Runs a call that sends messages. Some are so large that few fit in a batch.
     pub(super) fn send(&mut self) -> Result<()> {
         let (from, to) = (self.random.range(0, 1), self.random.range(0, KEYS as u64 - 1));
         let Some(shard) = self.control.shards[to as usize].filter(|_| self.control.is_deployed) else {
             return Ok(());
         };
         let (mut writes, mut messages) = (Vec::new(), Vec::new());
-        for in_call in 0..self.random.range(1, 2) as u32 {
-            self.numbers += 1;
-            messages.push(Message { number: self.numbers, from, to });
-            let body = vec![0; *self.random.pick(&[0, 0, 0, outbox::TOGETHER.1])].into();
-            let [from, to, method] = [from, to, self.numbers].map(|number| number.to_string());
-            let row = encode(&Sent { from, to, method, body, known: self.control.index })?;
+        for index in 0..self.random.range(1, 2) as u32 {
+            self.last_message += 1;
+            messages.push(TrackedMessage { number: self.last_message, from, to });
+            let body = vec![0; *self.random.pick(&[0, 0, 0, outbox::DELIVERY_MAX.1])].into();
+            let [from, to, method] = [from, to, self.last_message].map(|number| number.to_string());
+            let row = encode(&SentMessage { from, to, method, body, known: self.control.index })?;
             writes.push(Write {
-                key: Space::outbox("to").key(&in_call.to_be_bytes()),
+                key: KeySpace::outbox("to").key(&index.to_be_bytes()),
                 value: Some(row.into()),
             });
         }
-        let writes = self.naming().named(self.rules, writes, vec![shard; messages.len()]);
+        let writes = self.naming().assign_names(self.rules, writes, vec![shard; messages.len()]);
         self.write(writes, messages);
         Ok(())
     }
 
-    /// Removes what was kept for a backup, once that is over.
+    /// Removes the rows retained for a backup, once it has finished.
     pub(super) fn release(&mut self) -> Result<()> {
-        let removals = outbox::released(&self.sender.state().rows, self.control.history.origin)?;
+        let removals = outbox::release_retained(&self.sender.state().rows, self.control.history.origin)?;
         if self.backup.is_none() && !removals.is_empty() {
             self.write(removals, Vec::new());
         }
         Ok(())
     }
 
-    /// Anything that is under way comes one step further, or waits on. A request that is `late` is given up.
-    pub(super) fn go_on(&mut self, at: usize, is_late: bool) -> Result<()> {
+    /// Advances a pending operation by one step, if it is ready. If `is_late` is set, an unanswered request
+    /// times out.
+    pub(super) fn advance(&mut self, at: usize, is_late: bool) -> Result<()> {
         let next = match self.pending.swap_remove(at) {
-            Pending::Written(way) => {
-                self.channels.note(way);
+            SenderOperation::Written(route) => {
+                self.channels.notify_write(route);
                 None
             }
-            Pending::Deployed => {
-                self.channels.note_deploy();
+            SenderOperation::Deployed => {
+                self.channels.notify_deploy();
                 None
             }
-            Pending::Begun(way) => {
+            SenderOperation::Started(route) => {
                 let origin = self.control.history.origin;
-                Some(match Parcel::oldest(self.rules, &self.sender.state().rows, &way, origin)? {
-                    Some(parcel) => self.read(way, parcel, self.control),
-                    None => Pending::Ended(way, Ok(Progress::Empty)),
+                Some(match DeliveryBatch::oldest(self.rules, &self.sender.state().rows, &route, origin)? {
+                    Some(batch) => self.read(route, batch, self.control),
+                    None => SenderOperation::Finished(route, Ok(DeliveryProgress::Empty)),
                 })
             }
-            Pending::Read(way, parcel, control, after) if after.0 <= self.sender.committed => {
-                Some(self.leave(way, parcel, control)?)
+            SenderOperation::Read(route, batch, control, after) if after.0 <= self.sender.committed => {
+                Some(self.dispatch(route, batch, control)?)
             }
-            Pending::Sent(way, parcel, request) if self.is_answered(request) => {
-                let confirmed = parcel.confirmed(self.control.history.origin, self.backup.is_some());
+            SenderOperation::Sent(route, batch, request) if self.is_answered(request) => {
+                let confirmed = batch.confirm(self.control.history.origin, self.backup.is_some());
                 let outcome = confirmed.map(|(writes, progress)| {
                     self.write(writes, Vec::new());
                     progress
                 });
-                Some(Pending::Ended(way, outcome))
+                Some(SenderOperation::Finished(route, outcome))
             }
-            Pending::Sent(way, ..) if is_late => {
-                Some(Pending::Ended(way, Err(Held::NotServed(String::new()))))
+            SenderOperation::Sent(route, ..) if is_late => {
+                Some(SenderOperation::Finished(route, Err(BlockReason::NotServed(String::new()))))
             }
-            Pending::Ended(way, outcome) => {
-                self.channels.end(self.now, way, outcome);
+            SenderOperation::Finished(route, outcome) => {
+                self.channels.finish(self.now, route, outcome);
                 None
             }
-            waits @ (Pending::Read(..) | Pending::Sent(..)) => Some(waits),
+            waiting @ (SenderOperation::Read(..) | SenderOperation::Sent(..)) => Some(waiting),
         };
         self.pending.extend(next);
-        self.begin();
+        self.start_deliveries();
         Ok(())
     }
 
-    /// Begins the deliveries that the channels ask for.
-    pub(super) fn begin(&mut self) {
-        self.pending.extend(std::iter::from_fn(|| self.channels.begin(self.now)).map(Pending::Begun));
+    /// Starts the deliveries that the channels request.
+    pub(super) fn start_deliveries(&mut self) {
+        self.pending
+            .extend(std::iter::from_fn(|| self.channels.start_next(self.now)).map(SenderOperation::Started));
     }
 
-    fn read(&mut self, way: Way, parcel: Parcel, control: Control) -> Pending {
-        let void = parcel.void(|origin, known| control.is_deleted_since(origin, known));
+    fn read(&mut self, route: ChannelId, batch: DeliveryBatch, control: ControlState) -> SenderOperation {
+        let void = batch.drop_obsolete(|origin, known| control.is_deleted_since(origin, known));
         if void.is_empty() {
-            return Pending::Read(way, parcel, control, outbox::leaves_after(self.rules, self.sender.last()));
+            return SenderOperation::Read(
+                route,
+                batch,
+                control,
+                outbox::send_gate(self.rules, self.sender.last()),
+            );
         }
         self.write(void, Vec::new());
-        Pending::Ended(way, Ok(Progress::Made))
+        SenderOperation::Finished(route, Ok(DeliveryProgress::Made))
     }
 
-    fn leave(&mut self, way: Way, parcel: Parcel, control: Control) -> Result<Pending> {
+    fn dispatch(
+        &mut self,
+        route: ChannelId,
+        batch: DeliveryBatch,
+        control: ControlState,
+    ) -> Result<SenderOperation> {
         if !control.is_deployed {
-            return Ok(Pending::Ended(way, Err(Held::NotDeployed)));
+            return Ok(SenderOperation::Finished(route, Err(BlockReason::NotDeployed)));
         }
         let shard_of =
-            |key: Result<&str, _>| Ok(control.shard_of(key.ok().context(OWN_ROWS)?).unwrap_or(ASIDE));
-        let shards: Vec<ShardId> = parcel.keys().map(shard_of).collect::<Result<_>>()?;
-        let moved = parcel.readdressed(self.rules, &shards, (self.naming(), control.index))?;
+            |key: Result<&str, _>| Ok(control.shard_of(key.ok().context(OWN_ROWS)?).unwrap_or(UNROUTABLE));
+        let shards: Vec<ShardId> = batch.keys().map(shard_of).collect::<Result<_>>()?;
+        let moved = batch.reroute(self.rules, &shards, (self.naming(), control.index))?;
         if !moved.is_empty() {
             self.write(moved, Vec::new());
-            return Ok(Pending::Ended(way, Ok(Progress::Made)));
+            return Ok(SenderOperation::Finished(route, Ok(DeliveryProgress::Made)));
         }
-        if way.shard != ASIDE {
-            self.requests += 1;
-            self.network.push((self.requests, parcel.delivery()));
-            return Ok(Pending::Sent(way, parcel, self.requests));
+        if route.shard != UNROUTABLE {
+            self.last_request += 1;
+            self.network.push((self.last_request, batch.delivery()));
+            return Ok(SenderOperation::Sent(route, batch, self.last_request));
         }
-        Ok(match parcel.behind(&self.sender.state().rows)? {
-            Some(parcel) => self.read(way, parcel, control),
-            None => Pending::Ended(way, Err(Held::NoShard { key: String::new(), why: String::new() })),
+        Ok(match batch.next_batch(&self.sender.state().rows)? {
+            Some(batch) => self.read(route, batch, control),
+            None => SenderOperation::Finished(
+                route,
+                Err(BlockReason::NoShard { key: String::new(), why: String::new() }),
+            ),
         })
     }
 
-    fn naming(&self) -> Naming {
-        Naming { epoch: self.sender.epoch, last: self.sender.last(), origin: self.control.history.origin }
+    fn naming(&self) -> MessageNamer {
+        MessageNamer {
+            epoch: self.sender.epoch,
+            last: self.sender.last(),
+            origin: self.control.history.origin,
+        }
     }
 
-    fn write(&mut self, writes: Vec<Write>, sent: Vec<Message>) {
+    fn write(&mut self, writes: Vec<Write>, sent: Vec<TrackedMessage>) {
         let rows = writes.iter().filter(|write| write.value.is_some() && write.key[0] == OUTBOX);
-        let ways = rows.filter_map(|write| Some(outbox::way_of(&place(), Channel::of_row(&write.key)?.0)));
-        self.pending.extend(ways.map(Pending::Written));
+        let routes = rows.filter_map(|write| {
+            Some(outbox::channel_id(&sender_location(), Channel::from_row(&write.key)?.0))
+        });
+        self.pending.extend(routes.map(SenderOperation::Written));
         self.sender.write(|state| {
             state.rows.apply(writes);
             state.messages.extend(sent);

@@ -1,28 +1,70 @@
-//! What the network holds.
+//! Messages in the model's network.
 
 use shardloom_sharding::ids::{DiskId, Epoch, Position, Replica, Tail};
 use shardloom_sharding::protocol::log::LogIndex;
 
-use super::disk::Cell;
+use super::disk::CompactEntry;
 
-/// A node by its number.
-pub(super) type Id = u8;
+/// A node number.
+pub(super) type NodeNumber = u8;
 
-/// A message that was sent at some time.
+/// A message that has been sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Message {
-    Append { to: Id, from: Id, epoch: Epoch, previous: Tail, cells: Vec<Cell>, commit: Position },
-    Matched { to: Id, from: Id, epoch: Epoch, position: Position },
-    Mismatch { to: Id, from: Id, epoch: Epoch, log: LogIndex },
-    Fetch { to: Id, from: Id, epoch: Epoch, disk: DiskId, log: LogIndex },
-    Fetched { to: Id, from: Id, epoch: Epoch, previous: Tail, cells: Vec<Cell>, tail: Tail },
-    Snapshot { to: Id, from: Id, epoch: Epoch, base: Tail, cells: Vec<Cell> },
-    SealAck { from: Id, epoch: Epoch, tail: Tail },
-    Confirm { epoch: Epoch },
+pub(super) enum ModelMessage {
+    Append {
+        to: NodeNumber,
+        from: NodeNumber,
+        epoch: Epoch,
+        previous: Tail,
+        cells: Vec<CompactEntry>,
+        commit: Position,
+    },
+    Matched {
+        to: NodeNumber,
+        from: NodeNumber,
+        epoch: Epoch,
+        position: Position,
+    },
+    Mismatch {
+        to: NodeNumber,
+        from: NodeNumber,
+        epoch: Epoch,
+        log: LogIndex,
+    },
+    Fetch {
+        to: NodeNumber,
+        from: NodeNumber,
+        epoch: Epoch,
+        disk: DiskId,
+        log: LogIndex,
+    },
+    Fetched {
+        to: NodeNumber,
+        from: NodeNumber,
+        epoch: Epoch,
+        previous: Tail,
+        cells: Vec<CompactEntry>,
+        tail: Tail,
+    },
+    Snapshot {
+        to: NodeNumber,
+        from: NodeNumber,
+        epoch: Epoch,
+        base: Tail,
+        cells: Vec<CompactEntry>,
+    },
+    SealAck {
+        from: NodeNumber,
+        epoch: Epoch,
+        tail: Tail,
+    },
+    Confirm {
+        epoch: Epoch,
+    },
 }
 
-/// A node's replica.
-pub(super) fn replica(id: Id) -> Replica {
+/// Returns a node's replica.
+pub(super) fn replica(id: NodeNumber) -> Replica {
     use shardloom_sharding::ids::NodeId;
     Replica { node: NodeId(u64::from(id)), disk: DiskId(u64::from(id)) }
 }

@@ -1,33 +1,32 @@
-//! One node of a world: the product's core of one shard, its disk, and what it has applied.
+//! A node of the model: the production core of one shard, its disk and its applied state.
 
 use shardloom_sharding::protocol::control::ShardRow;
 use shardloom_sharding::protocol::shard::ShardCore;
 
-use super::disk::{Cell, Disk};
+use super::disk::{CompactEntry, ModelDisk};
 
-/// One node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Node {
+pub(super) struct ModelNode {
     pub(super) core: ShardCore,
-    pub(super) disk: Disk,
-    /// How many entries of the control log it has applied, and what they say.
+    pub(super) disk: ModelDisk,
+    /// The number of control log entries applied, and the resulting row.
     pub(super) applied: u8,
     pub(super) row: ShardRow,
-    /// Its state: what it has applied of the shard's log.
-    pub(super) state: Vec<Cell>,
-    /// Its lease has run out.
-    pub(super) out: bool,
+    /// The entries of the shard's log that the node has applied.
+    pub(super) state: Vec<CompactEntry>,
+    /// Whether the node's lease has expired.
+    pub(super) lease_expired: bool,
 }
 
-impl Node {
-    pub(super) fn new(disk: Disk) -> Node {
-        Node {
+impl ModelNode {
+    pub(super) fn new(disk: ModelDisk) -> ModelNode {
+        ModelNode {
             core: ShardCore::restore(disk.stored()),
             disk,
             applied: 0,
             row: ShardRow::default(),
             state: Vec::new(),
-            out: false,
+            lease_expired: false,
         }
     }
 }

@@ -1,53 +1,44 @@
-//! Each rule that is left out is missed: the table says where a violation is found.
+//! Shows that every rule is necessary. The table names the check that finds a violation when the rule is
+//! disabled.
 
 use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::{Mix, Violation, run, run_mix};
-use shardloom_simulation::model::{Shape, search, search_after, shapes, walk};
-use shardloom_simulation::rules::Without;
+use shardloom_simulation::model::{ModelConfig, configs, search, search_after, walk};
+use shardloom_simulation::rules::WithoutRule;
 use shardloom_simulation::{
-    deadlines, expiry, feeds, messages, objects, parts, questions, sockets, tasks, timers,
+    deadlines, expiry, feeds, messages, objects, parts, queries, sockets, tasks, timers,
 };
 
-/// Where the violation is found.
-enum Catch {
-    /// By searching this world.
+/// The check that detects a violation.
+enum Detector {
+    /// An exhaustive search of this model.
     Search(&'static str),
-    /// By random walks through this world.
+    /// Random walks through this model.
     Walk(&'static str),
-    /// By searching this world after these steps, where the way is too long to be found from the start.
+    /// A search of this model after these steps, for violations too deep to find from the initial state.
     After(&'static str, &'static [&'static str]),
-    /// By the simulation of a cluster with all faults, within the seeds that are tried: which one depends on the planner, too.
+    /// The cluster simulation with all faults. Which of the tried seeds fails also depends on the planner.
     Seeds,
-    /// The same, with this mix of faults.
+    /// The cluster simulation with this mix of faults.
     Cluster(Mix),
-    /// By the tasks of one shard.
     Tasks,
-    /// By the timers of one shard.
     Timers,
-    /// By messages from one shard to another.
     Messages,
-    /// By a value that expires.
     Expiry,
-    /// By a value in parts.
     Parts,
-    /// By what objects share.
     Objects,
-    /// By objects that ask each other.
-    Questions,
-    /// By the followers of an object.
+    Queries,
     Feeds,
-    /// By the ends of its sockets.
     Sockets,
-    /// By delayed attempts of calls.
     Deadlines,
 }
 
-use Catch::{
-    After, Cluster, Deadlines, Expiry, Feeds, Messages, Objects, Parts, Questions, Search, Seeds, Sockets,
+use Detector::{
+    After, Cluster, Deadlines, Expiry, Feeds, Messages, Objects, Parts, Queries, Search, Seeds, Sockets,
     Tasks, Timers, Walk,
 };
 
-const TABLE: &[(Rule, Catch)] = &[
+const TABLE: &[(Rule, Detector)] = &[
     (Rule::BuildOnCommitted, Search("two replicas")),
     (Rule::CommitPendingOnly, Walk("no log to go by")),
     (Rule::EpochOfOneBoot, Search("move, crash")),
@@ -73,7 +64,7 @@ const TABLE: &[(Rule, Catch)] = &[
         After(
             "three in order",
             &[
-                // A write that only its owner has, which the next owner does not see.
+                // Only the first owner has this write, and the second owner does not see it.
                 "Write(1, 1)",
                 "Sync(1)",
                 "Propose(1)",
@@ -82,7 +73,7 @@ const TABLE: &[(Rule, Catch)] = &[
                 "Recover(2)",
                 "Commit(3)",
                 "Apply(2)",
-                // A write that only the second owner has; the third finds the first write again.
+                // Only the second owner has this write. The third owner recovers the first write.
                 "Write(2, 2)",
                 "Sync(2)",
                 "Propose(2)",
@@ -165,9 +156,9 @@ const TABLE: &[(Rule, Catch)] = &[
     (Rule::MessageArrivesOnce, Messages),
     (Rule::MessageConfirmedCommitted, Messages),
     (Rule::MessagesInOrder, Messages),
-    (Rule::WholeCalls, Questions),
-    (Rule::AnswerOfCommitted, Questions),
-    (Rule::AsksWaitForNoCall, Questions),
+    (Rule::WholeCalls, Queries),
+    (Rule::AnswerOfCommitted, Queries),
+    (Rule::AsksWaitForNoCall, Queries),
     (Rule::PlaceWithState, Feeds),
     (Rule::KeptOnceFollowed, Feeds),
     (Rule::RecheckHoldsBack, Feeds),
@@ -184,67 +175,70 @@ const TABLE: &[(Rule, Catch)] = &[
     (Rule::AnswerAfterAttempts, Deadlines),
 ];
 
-/// More states and walks than any of the table needs.
+/// Limits that exceed the needs of every entry in the table.
 const STATES_MAX: usize = 400_000;
 const WALKS_MAX: usize = 20_000;
 const SEEDS_MAX: u64 = 8_000;
 
-fn shape(name: &str) -> Shape {
-    shapes().into_iter().find(|shape| shape.name == name).expect("the table names worlds that there are")
+fn config_named(name: &str) -> ModelConfig {
+    configs().into_iter().find(|config| config.name == name).expect("the table names worlds that there are")
 }
 
-/// Seeds that missed a rule when they were last looked for, of rules that few miss: they are tried first.
-const KNOWN: [(Rule, u64); 2] = [(Rule::UnheardByQuorum, 518), (Rule::GrantWithQuorum, 349)];
+/// Seeds that last exposed a rule for which few seeds fail. They are tried first.
+const KNOWN_SEEDS: [(Rule, u64); 2] = [(Rule::UnheardByQuorum, 518), (Rule::GrantWithQuorum, 349)];
 
-fn first_seed<T>(rule: Rule, run: impl Fn(u64) -> Result<T, Violation>) -> Option<String> {
-    let known = KNOWN.iter().filter(|(of, _)| *of == rule).map(|(_, seed)| *seed);
+fn first_failing_seed<T>(rule: Rule, run: impl Fn(u64) -> Result<T, Violation>) -> Option<String> {
+    let known = KNOWN_SEEDS.iter().filter(|(known_rule, _)| *known_rule == rule).map(|(_, seed)| *seed);
     let violation = |seed| run(seed).err().map(|violation| format!("seed {seed}: {}", violation.0));
     known.chain(1..=SEEDS_MAX).find_map(violation)
 }
 
 #[test]
-fn every_rule_that_is_left_out_is_missed() {
-    let mut quiet = Vec::new();
-    for (rule, catch) in TABLE {
-        let without = Without(Some(*rule));
-        let found = match catch {
+fn every_disabled_rule_causes_violation() {
+    let mut undetected = Vec::new();
+    for (rule, detector) in TABLE {
+        let without = WithoutRule(Some(*rule));
+        let found = match detector {
             Search(name) => {
-                let finding = search(&shape(name), without, STATES_MAX);
-                finding.violation.map(|(wrong, _)| format!("{name}, {} states: {wrong}", finding.states))
+                let result = search(&config_named(name), without, STATES_MAX);
+                result
+                    .violation
+                    .map(|(violation, _)| format!("{name}, {} states: {violation}", result.states))
             }
             Walk(name) => {
-                let finding = walk(&shape(name), without, 1, WALKS_MAX, 200);
-                finding
+                let result = walk(&config_named(name), without, 1, WALKS_MAX, 200);
+                result
                     .violation
-                    .map(|(wrong, _)| format!("{name}, {} states walked: {wrong}", finding.states))
+                    .map(|(violation, _)| format!("{name}, {} states walked: {violation}", result.states))
             }
             After(name, script) => {
-                let finding = search_after(&shape(name), without, script, STATES_MAX);
-                let (steps, states) = (script.len(), finding.states);
-                finding
+                let result = search_after(&config_named(name), without, script, STATES_MAX);
+                let (steps, states) = (script.len(), result.states);
+                result
                     .violation
-                    .map(|(wrong, _)| format!("{name}, {steps} steps and {states} states: {wrong}"))
+                    .map(|(violation, _)| format!("{name}, {steps} steps and {states} states: {violation}"))
             }
-            Seeds => first_seed(*rule, |seed| run(without, seed, false)),
-            Cluster(mix) => first_seed(*rule, |seed| run_mix(without, *mix, seed, false)),
-            Deadlines => first_seed(*rule, |seed| deadlines::run(without, seed)),
-            Tasks => first_seed(*rule, |seed| tasks::run(without, seed)),
-            Timers => first_seed(*rule, |seed| timers::run(without, seed)),
-            Expiry => first_seed(*rule, |seed| expiry::run(without, seed)),
-            Parts => first_seed(*rule, |seed| parts::run(without, seed)),
-            Objects => first_seed(*rule, |seed| objects::run(without, seed)),
-            Questions => first_seed(*rule, |seed| questions::run(without, seed)),
-            Feeds => first_seed(*rule, |seed| feeds::run(without, seed)),
-            Sockets => first_seed(*rule, |seed| sockets::run(without, seed)),
-            Messages => first_seed(*rule, |seed| messages::run(without, seed)),
+            Seeds => first_failing_seed(*rule, |seed| run(without, seed, false)),
+            Cluster(mix) => first_failing_seed(*rule, |seed| run_mix(without, *mix, seed, false)),
+            Deadlines => first_failing_seed(*rule, |seed| deadlines::run(without, seed)),
+            Tasks => first_failing_seed(*rule, |seed| tasks::run(without, seed)),
+            Timers => first_failing_seed(*rule, |seed| timers::run(without, seed)),
+            Expiry => first_failing_seed(*rule, |seed| expiry::run(without, seed)),
+            Parts => first_failing_seed(*rule, |seed| parts::run(without, seed)),
+            Objects => first_failing_seed(*rule, |seed| objects::run(without, seed)),
+            Queries => first_failing_seed(*rule, |seed| queries::run(without, seed)),
+            Feeds => first_failing_seed(*rule, |seed| feeds::run(without, seed)),
+            Sockets => first_failing_seed(*rule, |seed| sockets::run(without, seed)),
+            Messages => first_failing_seed(*rule, |seed| messages::run(without, seed)),
         };
         match found {
             Some(found) => println!("{rule:?}: {found}"),
-            None => quiet.push(*rule),
+            None => undetected.push(*rule),
         }
     }
-    assert_eq!(quiet, [], "left out, and nothing noticed");
+    assert_eq!(undetected, [], "left out, and nothing noticed");
     let elsewhere = [Rule::CommitInItsTerm, Rule::RenewWithProgress];
-    let shown = |rule: &Rule| TABLE.iter().any(|(shown, _)| shown == rule) || elsewhere.contains(rule);
-    assert!(Rule::ALL.iter().all(shown), "every rule is shown somewhere");
+    let is_covered =
+        |rule: &Rule| TABLE.iter().any(|(is_covered, _)| is_covered == rule) || elsewhere.contains(rule);
+    assert!(Rule::ALL.iter().all(is_covered), "every rule is shown somewhere");
 }

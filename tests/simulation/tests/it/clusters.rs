@@ -1,31 +1,31 @@
-//! Whole clusters keep every promise on seeded schedules, and come back when the faults end.
+//! Simulated clusters uphold every invariant on seeded schedules, and recover when faults end.
 
 use std::time::{Duration, Instant};
 
 use shardloom_simulation::cluster::{Mix, run, run_mix};
-use shardloom_simulation::rules::Without;
+use shardloom_simulation::rules::WithoutRule;
 use shardloom_simulation::{
-    deadlines, expiry, feeds, messages, objects, parts, questions, sockets, tasks, timers,
+    deadlines, expiry, feeds, messages, objects, parts, queries, sockets, tasks, timers,
 };
 
-/// How long seeds are run in an ordinary test run, unless all of [`SEEDS_MAX`] are done before.
+/// The time budget for seeds in a normal test run. The test ends earlier if it reaches [`SEEDS_MAX`].
 const BUDGET: Duration = Duration::from_secs(20);
 
-/// The fewest, however long they take.
+/// The minimum number of seeds, regardless of the time budget.
 const SEEDS_MIN: u64 = 100;
 
-/// The most seeds; `simulate --seeds` runs more.
+/// The maximum number of seeds. `simulate --seeds` runs more.
 const SEEDS_MAX: u64 = 3000;
 
-/// Seeds of each world of objects.
+/// The number of seeds for each object simulation.
 const SEEDS: u64 = 10_000;
 
 #[test]
-fn clusters_keep_every_promise_and_come_back() {
+fn clusters_stay_safe_and_recover() {
     let start = Instant::now();
     let (mut seeds, mut slowest, mut replies) = (0, 0, 0);
     for seed in 1..=SEEDS_MAX {
-        let outcome = run(Without(None), seed, false).unwrap_or_else(|violation| {
+        let outcome = run(WithoutRule(None), seed, false).unwrap_or_else(|violation| {
             panic!("seed {seed}: {}; cargo xtask simulate --seed {seed}", violation.0)
         });
         seeds = seed;
@@ -38,122 +38,124 @@ fn clusters_keep_every_promise_and_come_back() {
     println!("{seeds} seeds, {replies} replies; all shards were served again within {slowest} ms");
 }
 
-/// Seeds of each mix of faults in an ordinary test run; `simulate --mix` runs more.
+/// The number of seeds for each fault mix in a normal test run. `simulate --mix` runs more.
 const MIX_SEEDS: u64 = 60;
 
-/// No promise is broken in any of these mixes.
-fn keeps_every_promise(mixes: &[Mix]) {
+/// Asserts that no invariant is violated with any of these mixes.
+fn assert_no_violation(mixes: &[Mix]) {
     for mix in mixes {
         for seed in 1..=MIX_SEEDS {
-            let outcome = run_mix(Without(None), *mix, seed, false);
+            let outcome = run_mix(WithoutRule(None), *mix, seed, false);
             assert!(outcome.is_ok(), "{mix:?}, seed {seed}: {outcome:?}");
         }
     }
 }
 
 #[test]
-fn laggards_lost_disks_damaged_states_and_lost_replies_break_no_promise() {
-    keeps_every_promise(&[Mix::Laggards, Mix::Disks, Mix::OldDisk, Mix::Damage, Mix::Doubts]);
+fn safe_with_lag_and_data_loss() {
+    assert_no_violation(&[Mix::Laggards, Mix::Disks, Mix::OldDisk, Mix::Damage, Mix::Doubts]);
 }
 
 #[test]
-fn sites_that_are_cut_while_voters_change_break_no_promise() {
-    keeps_every_promise(&[Mix::Sites]);
+fn safe_with_partitioned_voter_changes() {
+    assert_no_violation(&[Mix::Sites]);
 }
 
 #[test]
-fn leases_of_different_lengths_break_no_promise() {
-    keeps_every_promise(&[Mix::Leases]);
+fn safe_with_mixed_lease_lengths() {
+    assert_no_violation(&[Mix::Leases]);
 }
 
 #[test]
-fn clocks_that_stood_still_break_no_promise() {
-    keeps_every_promise(&[Mix::Standstills]);
+fn safe_with_frozen_clocks() {
+    assert_no_violation(&[Mix::Standstills]);
 }
 
 #[test]
-fn calls_of_tasks_that_come_and_go_count_once_each() {
+fn task_churn_counts_calls_once() {
     for seed in 1..=SEEDS {
-        let outcome = tasks::run(Without(None), seed);
+        let outcome = tasks::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn timers_fire_once_and_not_too_early_and_none_stands_still() {
+fn timers_fire_once_never_early() {
     for seed in 1..=SEEDS {
-        let outcome = timers::run(Without(None), seed);
+        let outcome = timers::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn messages_are_carried_out_once_and_in_order() {
+fn messages_run_once_in_order() {
     for seed in 1..=SEEDS {
-        let outcome = messages::run(Without(None), seed);
+        let outcome = messages::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn a_value_that_has_expired_does_not_come_back() {
+fn expired_values_never_reappear() {
     for seed in 1..=SEEDS {
-        let outcome = expiry::run(Without(None), seed);
+        let outcome = expiry::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn answers_show_whole_committed_calls_and_questions_block_nobody() {
+fn queries_see_only_committed_calls() {
     for seed in 1..=SEEDS {
-        let outcome = questions::run(Without(None), seed);
+        let outcome = queries::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn followers_get_each_committed_event_once_and_in_the_end_the_newest() {
+fn subscribers_receive_each_event_once() {
     for seed in 1..=SEEDS {
-        let outcome = feeds::run(Without(None), seed);
+        let outcome = feeds::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn the_end_of_each_socket_is_told_once() {
+fn socket_close_is_reported_once() {
     for seed in 1..=SEEDS {
-        let outcome = sockets::run(Without(None), seed);
+        let outcome = sockets::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn an_old_copy_of_a_disk_that_nobody_notices_does_not_pass() {
-    let wrong = (1..=200).find_map(|seed| run_mix(Without(None), Mix::OldDiskUnnoticed, seed, false).err());
-    println!("{wrong:?}");
-    assert!(wrong.is_some(), "that is what noticing it is for");
+fn undetected_disk_rollback_violates_safety() {
+    let violation =
+        (1..=200).find_map(|seed| run_mix(WithoutRule(None), Mix::OldDiskUnnoticed, seed, false).err());
+    println!("{violation:?}");
+    assert!(violation.is_some(), "that is what noticing it is for");
 }
 
 #[test]
-fn a_value_in_parts_is_whole_and_leaves_nothing() {
+fn multipart_values_stay_complete() {
     for seed in 1..=SEEDS {
-        let outcome = parts::run(Without(None), seed);
+        let outcome = parts::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
-fn objects_lose_nothing_that_they_share_and_tell_nothing_that_never_was() {
+fn objects_share_state_safely() {
     for seed in 1..=SEEDS {
-        let outcome = objects::run(Without(None), seed);
+        let outcome = objects::run(WithoutRule(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
 fn delayed_attempts_never_start_late() {
-    let run =
-        |seed| deadlines::run(Without(None), seed).unwrap_or_else(|error| panic!("seed {seed}: {error:?}"));
+    let run = |seed| {
+        deadlines::run(WithoutRule(None), seed).unwrap_or_else(|error| panic!("seed {seed}: {error:?}"))
+    };
     let writes: usize = (1..=SEEDS).map(run).sum();
     assert!(writes as u64 > 5 * SEEDS, "only {writes} writes succeeded");
 }

@@ -1,10 +1,10 @@
-//! The protocol in small worlds, in whole clusters, and with each of its rules left out.
+//! Tests the protocol by model checking, by cluster simulation, and with each of its rules disabled.
 
+mod bootstrap;
 mod broken_rules;
 mod clusters;
-mod founding;
+mod model;
 mod repair;
 mod scale;
 mod terms;
 mod tolerance;
-mod worlds;

@@ -1,14 +1,15 @@
-//! What a leader does where an operator has accepted that replicas are lost: it recovers from who is left, and waits for leases all the same.
+//! Leader behaviour after an operator accepts the loss of replicas: it recovers from the survivors, but still
+//! waits for leases to expire.
 
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{Boot, DiskId, Epoch, NodeId, Position, Replica, ShardId, Tail, Term};
-use shardloom_sharding::plan::{Member, PlanSettings, Standing, Zone};
-use shardloom_sharding::protocol::control::{NothingLeft, ShardControl};
-use shardloom_sharding::protocol::effect::{Context, ShardEffect};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone};
+use shardloom_sharding::protocol::control::{EmptyShardPolicy, ShardControl};
+use shardloom_sharding::protocol::effect::{ShardEffect, StepContext};
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings};
 use shardloom_sharding::protocol::log::LogIndex;
 use shardloom_sharding::protocol::messages::{FromLeader, ShardEpoch, ToLeader};
-use shardloom_sharding::protocol::node::Changed;
+use shardloom_sharding::protocol::node::ChangedShards;
 use shardloom_sharding::protocol::record::{Record, StoredShard, StoredState, WriteSeq};
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::protocol::shard::ShardCore;
@@ -16,7 +17,8 @@ use shardloom_sharding::protocol::timing::{Time, Timing};
 
 const SHARD: ShardId = ShardId(0);
 const REPAIR: ShardEpoch = ShardEpoch { shard: SHARD, epoch: Epoch(3) };
-/// When the repair is applied: long after the election, so that only leases that this leader grants count.
+/// The time at which the repair is applied. It is long after the election, so only leases granted by this
+/// leader matter.
 const APPLIED: u64 = 60_000;
 
 fn at(ms: u64) -> Time {
@@ -32,26 +34,27 @@ fn change(base: u64, owner: u64, replicas: &[u64]) -> Change {
     Change { shard: SHARD, base: Epoch(base), owner: NodeId(owner), replicas }
 }
 
-/// A leader and what is committed: node 1 owns the shard, 2 and 3 have a replica each; 4 has nothing of it.
-struct World {
+/// A leader and the committed control state. Node 1 owns the shard, nodes 2 and 3 are replicas, and node 4
+/// has no copy.
+struct Fixture {
     control: ShardControl,
     leader: LeaderCore,
 }
 
-impl World {
-    fn new() -> World {
+impl Fixture {
+    fn new() -> Fixture {
         let mut control = ShardControl::new(1);
         control.apply_propose(1, &[change(0, 1, &[1, 2, 3])]);
         control.apply_commit(Term(1), Term(1), Epoch(1), &[SHARD]);
         let plan = PlanSettings { replicas: 3, threshold_percent: 10, moves_max: None };
         let settings = LeaderSettings { timing: Timing::DEFAULT, plan, moves_in_flight: 8 };
         let mut leader = LeaderCore::new(settings);
-        let standing = Standing::Live;
-        let member = |id| Member { replica: replica(id), capacity: 1, zone: Zone(0), standing };
+        let standing = MemberStatus::Live;
+        let member = |id| Member { replica: replica(id), capacity: 1, zone: Zone(0), status: standing };
         leader.step(at(0), &control, LeaderEvent::Members((1..=4).map(member).collect()), &mut Vec::new());
         let elected = LeaderEvent::Elected { term: Term(1), at: at(0) };
         leader.step(at(0), &control, elected, &mut Vec::new());
-        World { control, leader }
+        Fixture { control, leader }
     }
 
     fn step(&mut self, ms: u64, event: LeaderEvent) -> Vec<LeaderCommand> {
@@ -61,25 +64,26 @@ impl World {
     }
 
     fn applied(&mut self) -> Vec<LeaderCommand> {
-        self.step(APPLIED, LeaderEvent::Applied { changed: Changed::Shards(vec![SHARD]) })
+        self.step(APPLIED, LeaderEvent::Applied { changed: ChangedShards::Shards(vec![SHARD]) })
     }
 
-    fn hear(&mut self, ms: u64, from: u64, message: ToLeader) -> Vec<LeaderCommand> {
+    fn receive(&mut self, ms: u64, from: u64, message: ToLeader) -> Vec<LeaderCommand> {
         self.step(ms, LeaderEvent::Message { from: NodeId(from), message })
     }
 
-    /// A node says that it has sealed, with this tail; then enough time passes for the leader to wait for no other.
-    fn sealed(&mut self, from: u64, position: u64) -> Vec<LeaderCommand> {
+    /// Delivers a node's seal acknowledgement with this tail, then advances time until the leader stops
+    /// waiting for others.
+    fn ack_seal(&mut self, from: u64, position: u64) -> Vec<LeaderCommand> {
         let tails = vec![(REPAIR, Tail { stamp: Epoch(1), position: Position(position) })];
         let (boot, disk) = (Boot(1), DiskId(from));
         let seal = ToLeader::SealAck { boot, disk, number: 1, through: REPAIR.epoch, tails };
-        let mut commands = self.hear(APPLIED + 10, from, seal);
+        let mut commands = self.receive(APPLIED + 10, from, seal);
         commands.extend(self.step(APPLIED + 600, LeaderEvent::Tick));
         commands
     }
 }
 
-/// The log that some node is told to recover from.
+/// Returns the recovery source in the first `Recover` message, if there is one.
 fn source(commands: &[LeaderCommand]) -> Option<Option<Replica>> {
     commands.iter().find_map(|command| match command {
         LeaderCommand::Send { message: FromLeader::Recover { shards }, .. } => Some(shards[0].1),
@@ -94,70 +98,71 @@ fn commits(commands: &[LeaderCommand]) -> bool {
 }
 
 #[test]
-fn an_ordinary_proposal_is_not_recovered_from_one_of_three() {
-    let mut world = World::new();
-    world.control.apply_propose(3, &[change(1, 3, &[3])]);
-    world.applied();
-    assert_eq!(source(&world.sealed(3, 7)), None);
+fn normal_proposal_needs_seal_quorum() {
+    let mut fixture = Fixture::new();
+    fixture.control.apply_propose(3, &[change(1, 3, &[3])]);
+    fixture.applied();
+    assert_eq!(source(&fixture.ack_seal(3, 7)), None);
 }
 
 #[test]
-fn a_repair_is_recovered_from_the_one_that_is_left() {
-    let mut world = World::new();
-    world.control.apply_repair(3, &[change(1, 3, &[3])], NothingLeft::Refuse);
-    world.applied();
-    assert_eq!(source(&world.sealed(4, 99)), None, "it is no replica");
-    assert_eq!(source(&world.sealed(3, 7)), Some(Some(replica(3))));
+fn repair_recovers_from_sole_survivor() {
+    let mut fixture = Fixture::new();
+    fixture.control.apply_repair(3, &[change(1, 3, &[3])], EmptyShardPolicy::Reject);
+    fixture.applied();
+    assert_eq!(source(&fixture.ack_seal(4, 99)), None, "it is no replica");
+    assert_eq!(source(&fixture.ack_seal(3, 7)), Some(Some(replica(3))));
 }
 
 #[test]
-fn a_lost_replica_that_comes_back_in_time_counts_after_all() {
-    let mut world = World::new();
-    world.control.apply_repair(3, &[change(1, 3, &[3])], NothingLeft::Refuse);
-    world.applied();
-    assert_eq!(source(&world.sealed(2, 9)), None, "it is not who was named");
-    assert_eq!(source(&world.sealed(3, 7)), Some(Some(replica(2))), "two of three are a quorum");
+fn returning_replica_counts_toward_quorum() {
+    let mut fixture = Fixture::new();
+    fixture.control.apply_repair(3, &[change(1, 3, &[3])], EmptyShardPolicy::Reject);
+    fixture.applied();
+    assert_eq!(source(&fixture.ack_seal(2, 9)), None, "it is not who was named");
+    assert_eq!(source(&fixture.ack_seal(3, 7)), Some(Some(replica(2))), "two of three are a quorum");
 }
 
 #[test]
-fn a_repair_is_committed_only_when_the_old_owner_has_no_lease_any_more() {
-    let mut world = World::new();
-    // The owner is heard by this leader, and cut off right after that.
-    world.step(APPLIED - 20, LeaderEvent::QuorumHeard { sent: at(APPLIED - 30) });
+fn repair_waits_for_old_lease() {
+    let mut fixture = Fixture::new();
+    // The owner renews its lease with this leader and is partitioned right afterwards.
+    fixture.step(APPLIED - 20, LeaderEvent::QuorumAcked { sent: at(APPLIED - 30) });
     let renew = ToLeader::Renew { boot: Boot(1), disk: DiskId(1), number: 1 };
-    world.hear(APPLIED - 10, 1, renew);
-    world.control.apply_repair(3, &[change(1, 3, &[3])], NothingLeft::Refuse);
-    world.applied();
-    assert_eq!(source(&world.sealed(3, 7)), Some(Some(replica(3))));
+    fixture.receive(APPLIED - 10, 1, renew);
+    fixture.control.apply_repair(3, &[change(1, 3, &[3])], EmptyShardPolicy::Reject);
+    fixture.applied();
+    assert_eq!(source(&fixture.ack_seal(3, 7)), Some(Some(replica(3))));
     let confirm = ToLeader::Confirm { boot: Boot(1), shards: vec![REPAIR] };
-    assert!(!commits(&world.hear(APPLIED + 700, 3, confirm)), "its lease may run still");
-    assert!(commits(&world.step(APPLIED + 5_000, LeaderEvent::Tick)));
+    assert!(!commits(&fixture.receive(APPLIED + 700, 3, confirm)), "its lease may run still");
+    assert!(commits(&fixture.step(APPLIED + 5_000, LeaderEvent::Tick)));
 }
 
 #[test]
-fn a_shard_of_which_nothing_is_left_begins_with_an_empty_log() {
-    let mut world = World::new();
-    world.control.apply_repair(3, &[change(1, 4, &[4])], NothingLeft::BeginEmpty);
-    let mut commands = world.applied();
-    commands.extend(world.step(APPLIED + 600, LeaderEvent::Tick));
+fn fully_lost_shard_restarts_empty() {
+    let mut fixture = Fixture::new();
+    fixture.control.apply_repair(3, &[change(1, 4, &[4])], EmptyShardPolicy::StartEmpty);
+    let mut commands = fixture.applied();
+    commands.extend(fixture.step(APPLIED + 600, LeaderEvent::Tick));
     assert_eq!(source(&commands), Some(None));
 }
 
-/// Whether a disk gives its log up, which ends so, when it hears at once of a repair and of what came after it.
-fn gives_up(node: u64, tail: Tail) -> bool {
-    let mut control = World::new().control;
-    control.apply_repair(3, &[change(1, 3, &[3])], NothingLeft::Refuse);
+/// Returns whether a node drops its log, which ends at `tail`, when it applies a repair and a later change at
+/// once.
+fn drops_log(node: u64, tail: Tail) -> bool {
+    let mut control = Fixture::new().control;
+    control.apply_repair(3, &[change(1, 3, &[3])], EmptyShardPolicy::Reject);
     control.apply_commit(Term(1), Term(1), Epoch(3), &[SHARD]);
     control.apply_propose(5, &[change(3, 3, &[2, 3])]);
     control.apply_commit(Term(1), Term(1), Epoch(5), &[SHARD]);
     let log = LogIndex::starting_after(tail);
-    let (applied, state) = (tail.position, StoredState::Sound);
+    let (applied, state) = (tail.position, StoredState::Intact);
     let stored = StoredShard { shard: SHARD, seal: Epoch(1), log, applied, state };
     let mut shard = ShardCore::restore(stored);
     let (me, timing) = (replica(node), Timing::DEFAULT);
-    let cx = Context { me, rules: AllRules, now: at(0), seq: WriteSeq(1), timing };
+    let cx = StepContext { me, rules: AllRules, now: at(0), seq: WriteSeq(1), timing };
     let mut effects = Vec::new();
-    shard.follow(&cx, &control.row(SHARD), &mut effects);
+    shard.handle_applied(&cx, &control.row(SHARD), &mut effects);
     assert_eq!(shard.replica().seal(), Epoch(5));
     let gone = shard.replica().log().tail() == Tail::default();
     assert_eq!(gone, effects.contains(&ShardEffect::Write(Record::Drop { shard: SHARD })));
@@ -165,8 +170,8 @@ fn gives_up(node: u64, tail: Tail) -> bool {
 }
 
 #[test]
-fn a_log_of_before_a_repair_is_given_up_though_its_disk_has_become_a_replica_again() {
-    // It holds, and has applied, entries that the survivor never had.
-    assert!(gives_up(2, Tail { stamp: Epoch(1), position: Position(13) }));
-    assert!(!gives_up(3, Tail { stamp: Epoch(3), position: Position(8) }), "the survivor holds the barrier");
+fn rejoining_replica_drops_stale_log() {
+    // Node 2 has stored and applied entries that the survivor never had.
+    assert!(drops_log(2, Tail { stamp: Epoch(1), position: Position(13) }));
+    assert!(!drops_log(3, Tail { stamp: Epoch(3), position: Position(8) }), "the survivor holds the barrier");
 }

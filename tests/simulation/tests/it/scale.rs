@@ -1,14 +1,14 @@
-//! Fifty nodes and ten thousand shards: the first map costs the cores little.
+//! With 50 nodes and 10,000 shards, the cores process the initial shard map cheaply.
 
 use std::collections::VecDeque;
 use std::time::Instant;
 
 use shardloom_sharding::ids::{Boot, DiskId, Epoch, NodeId, Replica, Term};
-use shardloom_sharding::plan::{Member, PlanSettings, Standing, Zone};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone};
 use shardloom_sharding::protocol::control::ShardControl;
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings};
-use shardloom_sharding::protocol::messages::{Body, Entry, PeerMessage};
-use shardloom_sharding::protocol::node::{Changed, NodeCommand, NodeCore, NodeEvent};
+use shardloom_sharding::protocol::messages::{Entry, EntryBody, PeerMessage};
+use shardloom_sharding::protocol::node::{ChangedShards, NodeCommand, NodeCore, NodeEvent};
 use shardloom_sharding::protocol::timing::{Time, Timing};
 
 const NODES: u64 = 50;
@@ -20,28 +20,28 @@ struct Cluster {
     index: u64,
     nodes: Vec<NodeCore>,
     leader: LeaderCore,
-    mail: VecDeque<(NodeId, NodeId, PeerMessage)>,
+    network: VecDeque<(NodeId, NodeId, PeerMessage)>,
     served: u32,
     messages: u64,
 }
 
 impl Cluster {
-    fn node(&mut self, id: NodeId, event: NodeEvent) {
+    fn node_step(&mut self, id: NodeId, event: NodeEvent) {
         let mut commands = Vec::new();
         let node = &mut self.nodes[id.0 as usize - 1];
         node.step(NOW, &self.control, event, &mut commands);
         for command in commands {
             match command {
-                NodeCommand::Write { seq, .. } => self.node(id, NodeEvent::Durable { upto: seq }),
-                NodeCommand::Send { to, message } => self.mail.push_back((id, to, message)),
+                NodeCommand::Write { seq, .. } => self.node_step(id, NodeEvent::Durable { upto: seq }),
+                NodeCommand::Send { to, message } => self.network.push_back((id, to, message)),
                 NodeCommand::SendAppends { to, ranges } => {
-                    let entry = |stamp| vec![Entry { stamp, body: Body::Barrier }];
-                    let whole = |range: shardloom_sharding::protocol::node::AppendRange| {
+                    let entry = |stamp| vec![Entry { stamp, body: EntryBody::Barrier }];
+                    let with_barrier = |range: shardloom_sharding::protocol::node::AppendRange| {
                         let stamp = range.shard.epoch;
                         range.with_entries(entry(stamp))
                     };
-                    let appends = ranges.into_iter().map(whole).collect();
-                    self.mail.push_back((id, to, PeerMessage::Append(appends)));
+                    let appends = ranges.into_iter().map(with_barrier).collect();
+                    self.network.push_back((id, to, PeerMessage::Append(appends)));
                 }
                 NodeCommand::Serving { .. } => self.served += 1,
                 _ => {}
@@ -49,50 +49,50 @@ impl Cluster {
         }
     }
 
-    fn lead(&mut self, event: LeaderEvent) {
+    fn leader_step(&mut self, event: LeaderEvent) {
         let mut commands = Vec::new();
         self.leader.step(NOW, &self.control, event, &mut commands);
         for command in commands {
             let index = self.index + 1;
             let (changed, ticket) = match command {
-                LeaderCommand::Propose { ticket, changes } => {
+                LeaderCommand::Propose { write_id: ticket, changes } => {
                     (self.control.apply_propose(index, &changes), ticket)
                 }
-                LeaderCommand::Commit { ticket, epoch, term, shards } => {
+                LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
                     (self.control.apply_commit(Term(1), term, epoch, &shards), ticket)
                 }
                 LeaderCommand::Send { to, message } => {
-                    self.mail.push_back((NodeId(1), to, PeerMessage::FromLeader(message)));
+                    self.network.push_back((NodeId(1), to, PeerMessage::FromLeader(message)));
                     continue;
                 }
                 LeaderCommand::Alarm(_)
-                | LeaderCommand::BoundLeases { .. }
+                | LeaderCommand::SetLeaseBound { .. }
                 | LeaderCommand::Quarantine { .. } => continue,
             };
             self.index = index;
-            let changed = Changed::Shards(changed);
+            let changed = ChangedShards::Shards(changed);
             let newest_proposal = self.control.newest_proposal();
-            self.lead(LeaderEvent::Applied { changed: changed.clone() });
+            self.leader_step(LeaderEvent::Applied { changed: changed.clone() });
             for id in 1..=NODES {
-                self.node(NodeId(id), NodeEvent::Applied { changed: changed.clone(), newest_proposal });
+                self.node_step(NodeId(id), NodeEvent::Applied { changed: changed.clone(), newest_proposal });
             }
-            self.lead(LeaderEvent::Written { ticket });
+            self.leader_step(LeaderEvent::Written { write_id: ticket });
         }
     }
 
     fn run(&mut self) {
-        while let Some((from, to, message)) = self.mail.pop_front() {
+        while let Some((from, to, message)) = self.network.pop_front() {
             self.messages += 1;
             match message {
-                PeerMessage::ToLeader(message) => self.lead(LeaderEvent::Message { from, message }),
-                message => self.node(to, NodeEvent::Message { from, message }),
+                PeerMessage::ToLeader(message) => self.leader_step(LeaderEvent::Message { from, message }),
+                message => self.node_step(to, NodeEvent::Message { from, message }),
             }
         }
     }
 }
 
 #[test]
-fn first_map_of_fifty_nodes_and_ten_thousand_shards_is_served() {
+fn large_initial_map_is_served() {
     let replica = |id| Replica { node: NodeId(id), disk: DiskId(id) };
     let node = |id| NodeCore::new(replica(id), Boot(1), Timing::DEFAULT, SHARDS, Vec::new());
     let plan = PlanSettings { replicas: 3, threshold_percent: 10, moves_max: None };
@@ -102,22 +102,22 @@ fn first_map_of_fifty_nodes_and_ten_thousand_shards_is_served() {
         index: 0,
         nodes: (1..=NODES).map(node).collect(),
         leader: LeaderCore::new(settings),
-        mail: VecDeque::new(),
+        network: VecDeque::new(),
         served: 0,
         messages: 0,
     };
     for id in 1..=NODES {
-        cluster.node(NodeId(id), NodeEvent::Leader(Some((NodeId(1), Term(1)))));
+        cluster.node_step(NodeId(id), NodeEvent::Leader(Some((NodeId(1), Term(1)))));
     }
     let start = Instant::now();
     let member = |id| Member {
         replica: replica(id),
         capacity: 1,
         zone: Zone(id as u32 % 5),
-        standing: Standing::Live,
+        status: MemberStatus::Live,
     };
-    cluster.lead(LeaderEvent::Members((1..=NODES).map(member).collect()));
-    cluster.lead(LeaderEvent::Elected { term: Term(1), at: NOW });
+    cluster.leader_step(LeaderEvent::Members((1..=NODES).map(member).collect()));
+    cluster.leader_step(LeaderEvent::Elected { term: Term(1), at: NOW });
     cluster.run();
     println!(
         "{} shards are served after {:?} of one core, {} messages and {} control entries; a shard takes {} bytes",

@@ -2,14 +2,15 @@
 
 use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::{Coverage, run_failures};
-use shardloom_simulation::rules::Without;
+use shardloom_simulation::rules::WithoutRule;
 
 const SEEDS: u64 = 400;
 
 #[test]
 fn predictions_hold() {
     let run = |seed| {
-        run_failures(Without(None), seed, false).unwrap_or_else(|error| panic!("seed {seed}: {}", error.0))
+        run_failures(WithoutRule(None), seed, false)
+            .unwrap_or_else(|error| panic!("seed {seed}: {}", error.0))
     };
     let runs: Vec<Coverage> = (1..=SEEDS).map(run).collect();
     let total = |count: fn(&Coverage) -> usize| runs.iter().map(count).sum::<usize>();
@@ -23,8 +24,8 @@ fn predictions_hold() {
 }
 
 #[test]
-fn hung_node_keeps_shards_without_stall_detection() {
-    let rules = Without(Some(Rule::RenewWithProgress));
+fn hung_node_needs_stall_detection() {
+    let rules = WithoutRule(Some(Rule::RenewWithProgress));
     let violation = (1..=SEEDS).find_map(|seed| run_failures(rules, seed, false).err()).unwrap();
     assert!(violation.0.contains("no recovery"), "{}", violation.0);
 }

@@ -1,79 +1,76 @@
-//! The repository itself, held against every check.
+//! Runs every check on the repository itself.
 
-use shardloom_tidy::{Tree, code_map, cycles, files, layers, links, parts, places, rules, width};
+use shardloom_tidy::{
+    Tree, code_map, cycles, files, layers, links, machine_traces, node_layers, rules, width,
+};
 
 #[track_caller]
-fn clean(check: fn(&Tree) -> Vec<String>) {
-    let wrong = check(&Tree::of_repository().expect("the repository can be read"));
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+fn assert_clean(check: fn(&Tree) -> Vec<String>) {
+    let problems = check(&Tree::from_repository().expect("the repository can be read"));
+    assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
 #[test]
-fn each_heavy_library_is_named_by_one_crate() {
-    clean(layers::strays);
+fn heavy_libraries_are_confined() {
+    assert_clean(layers::misplaced_libraries);
 }
 
 #[test]
-fn dependencies_point_one_way() {
-    clean(layers::reversals);
+fn crates_are_layered() {
+    assert_clean(layers::layering_violations);
 }
 
 #[test]
-fn the_architecture_page_has_the_dependencies_of_the_manifests() {
-    clean(code_map::outdated);
+fn architecture_page_matches_manifests() {
+    assert_clean(code_map::outdated);
 }
 
 #[test]
-fn each_part_of_the_node_uses_only_those_below_it() {
-    clean(parts::misplaced);
+fn node_modules_are_layered() {
+    assert_clean(node_layers::misplaced);
 }
 
 #[test]
-fn no_comment_is_wider_than_code() {
-    clean(width::wide_comments);
+fn comments_fit_line_width() {
+    assert_clean(width::wide_comments);
 }
 
 #[test]
-fn no_modules_need_each_other() {
-    clean(cycles::circles);
+fn no_module_cycles() {
+    assert_clean(cycles::find_cycles);
 }
 
 #[test]
-fn every_source_says_what_it_is_about() {
-    clean(files::undocumented);
+fn sources_have_module_docs() {
+    assert_clean(files::undocumented);
 }
 
 #[test]
-fn every_source_has_a_name_of_its_own() {
-    clean(files::empty_names);
+fn sources_have_meaningful_names() {
+    assert_clean(files::vague_names);
 }
 
 #[test]
-fn no_source_is_too_long() {
-    clean(files::too_long);
+fn no_unfinished_work() {
+    assert_clean(files::unfinished_work);
 }
 
 #[test]
-fn nothing_is_left_undone() {
-    clean(files::loose_ends);
+fn no_broken_links() {
+    assert_clean(links::broken);
 }
 
 #[test]
-fn every_link_leads_somewhere() {
-    clean(links::broken);
+fn no_machine_specific_paths() {
+    assert_clean(machine_traces::traces);
 }
 
 #[test]
-fn no_text_knows_the_machine_it_was_written_on() {
-    clean(places::traces);
+fn protocol_page_matches_rules() {
+    assert_clean(rules::mismatches);
 }
 
 #[test]
-fn the_protocol_page_has_the_rules_of_the_code() {
-    clean(rules::mismatches);
-}
-
-#[test]
-fn every_rule_that_is_cited_is_in_the_protocol_page() {
-    clean(rules::unknown);
+fn cited_rules_exist() {
+    assert_clean(rules::unknown_citations);
 }

@@ -1,4 +1,4 @@
-//! Clients that call one after another without pause, whatever is called.
+//! Closed-loop clients for any system under test.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -7,76 +7,79 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 
 use super::Op;
-use super::spent::Spent;
+use super::usage::ResourceUsage;
 
-/// How long is called before it counts.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// How long each call took that counts.
-pub(crate) type Seen = Vec<Duration>;
+/// The latency of each measured call.
+pub(crate) type Latencies = Vec<Duration>;
 
-/// A system of three processes that is called.
-pub(crate) trait System: Sync {
-    /// Its name in the report.
+/// A system under test, which runs as three processes.
+pub(crate) trait BenchSystem: Sync {
+    /// Returns the system's name in the report.
     fn name(&self) -> &'static str;
 
-    /// Whether it has such an operation.
-    fn can(&self, op: Op) -> bool;
+    /// Returns whether the system supports an operation.
+    fn supports(&self, op: Op) -> bool;
 
-    /// A client on a connection of its own, its keys there to be read.
-    fn client(&self, op: Op, number: usize) -> Result<Box<dyn Client>>;
+    /// Creates a client with its own connection. For reads, its keys are written first.
+    fn client(&self, op: Op, number: usize) -> Result<Box<dyn BenchClient>>;
 
-    /// What its processes have used up so far.
-    fn spent(&self) -> Result<Spent>;
+    /// Returns the resources that the system's processes have used so far.
+    fn usage(&self) -> Result<ResourceUsage>;
 }
 
-/// One client.
-pub(crate) trait Client: Send {
-    /// Calls, and waits for the answer. Anything but success is an error.
-    fn call(&mut self, turn: usize) -> Result<()>;
+pub(crate) trait BenchClient: Send {
+    /// Makes one call and waits for the reply. Any reply other than success is an error.
+    fn call(&mut self, sequence: usize) -> Result<()>;
 }
 
-/// Calls for so long after a warm-up; `counting` is told when it begins to count.
+/// Makes calls for `measured` after a warm-up. Calls `on_start` when the measurement starts.
 pub(crate) fn run(
-    system: &dyn System,
+    system: &dyn BenchSystem,
     op: Op,
     clients: usize,
     measured: Duration,
-    counting: impl FnOnce() -> Result<()>,
-) -> Result<Seen> {
+    on_start: impl FnOnce() -> Result<()>,
+) -> Result<Latencies> {
     let mut callers = (0..clients).map(|number| system.client(op, number)).collect::<Result<Vec<_>>>()?;
-    let (counts, done) = (AtomicBool::new(false), AtomicBool::new(false));
+    let (is_measuring, done) = (AtomicBool::new(false), AtomicBool::new(false));
     thread::scope(|scope| {
         let running: Vec<_> = callers
             .iter_mut()
             .enumerate()
             .map(|(number, caller)| {
-                let (counts, done) = (&counts, &done);
-                scope.spawn(move || one(&mut **caller, number, counts, done))
+                let (is_measuring, done) = (&is_measuring, &done);
+                scope.spawn(move || run_client(&mut **caller, number, is_measuring, done))
             })
             .collect();
         thread::sleep(WARM_UP);
-        let begun = counting();
-        counts.store(true, Ordering::Relaxed);
+        let started = on_start();
+        is_measuring.store(true, Ordering::Relaxed);
         thread::sleep(measured);
         done.store(true, Ordering::Relaxed);
-        let mut seen = Seen::new();
+        let mut latencies = Latencies::new();
         for caller in running {
-            seen.extend(caller.join().map_err(|_| anyhow!("a client panicked"))??);
+            latencies.extend(caller.join().map_err(|_| anyhow!("a client panicked"))??);
         }
-        begun.map(|()| seen)
+        started.map(|()| latencies)
     })
 }
 
-fn one(caller: &mut dyn Client, number: usize, counts: &AtomicBool, done: &AtomicBool) -> Result<Seen> {
-    let (mut seen, mut turn) = (Seen::new(), number);
+fn run_client(
+    caller: &mut dyn BenchClient,
+    number: usize,
+    is_measuring: &AtomicBool,
+    done: &AtomicBool,
+) -> Result<Latencies> {
+    let (mut latencies, mut sequence) = (Latencies::new(), number);
     while !done.load(Ordering::Relaxed) {
-        turn += 1;
-        let begun = Instant::now();
-        caller.call(turn)?;
-        if counts.load(Ordering::Relaxed) {
-            seen.push(begun.elapsed());
+        sequence += 1;
+        let started = Instant::now();
+        caller.call(sequence)?;
+        if is_measuring.load(Ordering::Relaxed) {
+            latencies.push(started.elapsed());
         }
     }
-    Ok(seen)
+    Ok(latencies)
 }

@@ -1,4 +1,5 @@
-//! Three etcd processes; clients speak gRPC, each on an HTTP/2 connection of its own, to the next member in turn, or all to the leader.
+//! Three etcd processes. Each client has its own gRPC connection. Clients are spread round-robin over the
+//! members, or all connect to the leader.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -16,19 +17,18 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use super::closed_loop::{Client, System};
-use super::server::{Server, free_address, is_installed, wait_for};
-use super::spent::Spent;
+use super::closed_loop::{BenchClient, BenchSystem};
+use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 
-/// How long an answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How long the three may take to elect a leader.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that the members may take to elect a leader.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// A gRPC message begins with a flag and its length.
+/// A gRPC message starts with a flag and its length.
 const FRAME_HEAD_BYTES: usize = 5;
 
-/// `etcdserverpb.PutRequest`, as far as it is needed here.
+/// The required subset of `etcdserverpb.PutRequest`.
 #[derive(Clone, PartialEq, Message)]
 struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
@@ -37,7 +37,7 @@ struct PutRequest {
     value: Vec<u8>,
 }
 
-/// `etcdserverpb.RangeRequest`: linearizable unless it says otherwise.
+/// `etcdserverpb.RangeRequest`, which is linearizable by default.
 #[derive(Clone, PartialEq, Message)]
 struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
@@ -51,7 +51,7 @@ struct RangeResponse {
     count: i64,
 }
 
-/// `etcdserverpb.StatusResponse`, as far as it is needed here.
+/// The required subset of `etcdserverpb.StatusResponse`.
 #[derive(Clone, PartialEq, Message)]
 struct StatusResponse {
     #[prost(message, optional, tag = "1")]
@@ -67,17 +67,17 @@ struct ResponseHeader {
     member_id: u64,
 }
 
-/// The three processes.
+/// A three-member etcd cluster.
 pub(crate) struct Etcd {
-    /// Whether clients go to the leader.
+    /// Whether clients connect to the leader.
     direct: bool,
     clients: Vec<SocketAddr>,
-    servers: Vec<Server>,
+    servers: Vec<ServerProcess>,
     _directory: TempDir,
 }
 
 impl Etcd {
-    /// Starts them; none where it is not installed.
+    /// Starts the cluster. Returns `None` if etcd is not installed.
     pub(crate) fn start(direct: bool) -> Result<Option<Etcd>> {
         if !is_installed("etcd", "apt-get install etcd-server") {
             return Ok(None);
@@ -98,7 +98,7 @@ impl Etcd {
             command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
             command.args(["--initial-cluster", &members.join(","), "--initial-cluster-state", "new"]);
-            servers.push(Server::start(&mut command, &home)?);
+            servers.push(ServerProcess::start(&mut command, &home)?);
         }
         clients.iter().try_for_each(|address| wait_for(*address))?;
         let etcd = Etcd { direct, clients, servers, _directory: directory };
@@ -107,36 +107,36 @@ impl Etcd {
     }
 }
 
-impl System for Etcd {
+impl BenchSystem for Etcd {
     fn name(&self) -> &'static str {
         "etcd"
     }
 
-    fn can(&self, op: Op) -> bool {
+    fn supports(&self, op: Op) -> bool {
         matches!(op, Op::Put | Op::Get)
     }
 
-    fn client(&self, op: Op, number: usize) -> Result<Box<dyn Client>> {
+    fn client(&self, op: Op, number: usize) -> Result<Box<dyn BenchClient>> {
         let address = if self.direct { self.leader()? } else { self.clients[number % self.clients.len()] };
         if op == Op::Get {
             let mut writer = EtcdClient::open(address, Op::Put, number)?;
-            (0..KEYS).try_for_each(|turn| writer.call(turn))?;
+            (0..KEYS).try_for_each(|sequence| writer.call(sequence))?;
         }
         Ok(Box::new(EtcdClient::open(address, op, number)?))
     }
 
-    fn spent(&self) -> Result<Spent> {
-        Spent::of(self.servers.iter().map(Server::pid))
+    fn usage(&self) -> Result<ResourceUsage> {
+        ResourceUsage::from_pids(self.servers.iter().map(ServerProcess::pid))
     }
 }
 
 impl Etcd {
-    /// Where the leader takes clients.
+    /// Returns the leader's client address.
     fn leader(&self) -> Result<SocketAddr> {
         for address in &self.clients {
-            let answer = EtcdClient::open(*address, Op::Get, 0)?
-                .ask(STATUS, Bytes::from_static(&[0; FRAME_HEAD_BYTES]))?;
-            let status = StatusResponse::decode(&answer[FRAME_HEAD_BYTES..])?;
+            let response = EtcdClient::open(*address, Op::Get, 0)?
+                .request(STATUS, Bytes::from_static(&[0; FRAME_HEAD_BYTES]))?;
+            let status = StatusResponse::decode(&response[FRAME_HEAD_BYTES..])?;
             if status.header.is_some_and(|header| header.member_id == status.leader) {
                 return Ok(*address);
             }
@@ -145,7 +145,7 @@ impl Etcd {
     }
 }
 
-/// Asks a member how it is.
+/// The gRPC method that returns a member's status.
 const STATUS: &str = "etcdserverpb.Maintenance/Status";
 
 struct EtcdClient {
@@ -187,46 +187,46 @@ impl EtcdClient {
 }
 
 impl EtcdClient {
-    /// One call; the answer is a whole message.
-    fn ask(&mut self, method: &str, message: Bytes) -> Result<Vec<u8>> {
+    /// Makes one unary call and returns the framed response.
+    fn request(&mut self, method: &str, message: Bytes) -> Result<Vec<u8>> {
         let EtcdClient { address, runtime, connection, requests, .. } = self;
         let uri = format!("http://{address}/{method}");
         let exchange = async {
             tokio::select! {
                 biased;
-                answer = exchange(requests, &uri, message) => answer,
+                response = exchange(requests, &uri, message) => response,
                 ended = connection => {
                     ended?;
                     bail!("the connection ended")
                 }
             }
         };
-        let answer = runtime.block_on(async { timeout(ANSWER_MAX, exchange).await })??;
-        // A refusal comes as trailers alone.
-        ensure!(answer.len() > FRAME_HEAD_BYTES, "etcd refused");
-        Ok(answer)
+        let response = runtime.block_on(async { timeout(REPLY_TIMEOUT, exchange).await })??;
+        // An error response has only trailers.
+        ensure!(response.len() > FRAME_HEAD_BYTES, "etcd refused");
+        Ok(response)
     }
 }
 
-impl Client for EtcdClient {
-    fn call(&mut self, turn: usize) -> Result<()> {
-        let message = self.messages[turn % self.messages.len()].clone();
-        let answer = self.ask(self.method, message)?;
+impl BenchClient for EtcdClient {
+    fn call(&mut self, sequence: usize) -> Result<()> {
+        let message = self.messages[sequence % self.messages.len()].clone();
+        let response = self.request(self.method, message)?;
         if self.reads {
-            let found = RangeResponse::decode(&answer[FRAME_HEAD_BYTES..])?;
+            let found = RangeResponse::decode(&response[FRAME_HEAD_BYTES..])?;
             ensure!(found.count == 1, "{} values", found.count);
         }
         Ok(())
     }
 }
 
-/// Sends one message and takes the answer whole.
+/// Sends one message and reads the whole response.
 async fn exchange(requests: &mut SendRequest<Bytes>, uri: &str, message: Bytes) -> Result<Vec<u8>> {
     let request = Request::builder().method(Method::POST).uri(uri).header("content-type", "application/grpc");
     poll_fn(|cx| requests.poll_ready(cx)).await?;
-    let (answer, mut body) = requests.send_request(request.header("te", "trailers").body(())?, false)?;
+    let (response, mut body) = requests.send_request(request.header("te", "trailers").body(())?, false)?;
     body.send_data(message, true)?;
-    let mut body = answer.await?.into_body();
+    let mut body = response.await?.into_body();
     let mut bytes = Vec::new();
     while let Some(part) = body.data().await {
         let part = part?;

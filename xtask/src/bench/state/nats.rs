@@ -1,5 +1,6 @@
-//! Three NATS servers with JetStream: a stream that keeps the last message of each subject on all three, synced before it is
-//! acknowledged. Clients speak NATS's own protocol, each to the next server in turn.
+//! Three NATS servers with JetStream. A stream stores the last message of each subject on all three, and
+//! syncs it before acknowledging it. Clients use the NATS protocol and are spread round-robin over the
+//! servers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,30 +12,29 @@ use serde_json::{Value, json};
 use shardloom_harness::until;
 use tempfile::TempDir;
 
-use super::closed_loop::{Client, System};
-use super::server::{Server, free_address, is_installed, wait_for};
-use super::spent::Spent;
+use super::closed_loop::{BenchClient, BenchSystem};
+use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 
-/// How long an answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How long the three may take until they keep streams.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that the servers may take until they can create streams.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// The stream of values, and the one of counters.
+/// The names of the streams for values and for counters.
 const VALUES: &str = "values";
 const COUNTERS: &str = "counters";
-/// Adds to a counter.
+/// The message headers that increment a counter.
 const INCREMENT: &str = "NATS/1.0\r\nNats-Incr: 1\r\n\r\n";
 
-/// The three processes.
+/// A three-server NATS cluster.
 pub(crate) struct Nats {
     clients: Vec<SocketAddr>,
-    servers: Vec<Server>,
+    servers: Vec<ServerProcess>,
     _directory: TempDir,
 }
 
 impl Nats {
-    /// Starts them; none where it is not installed.
+    /// Starts the cluster. Returns `None` if NATS is not installed.
     pub(crate) fn start() -> Result<Option<Nats>> {
         if !is_installed("nats-server", "apt-get install nats-server") {
             return Ok(None);
@@ -56,7 +56,7 @@ impl Nats {
             });
             let file = home.join("settings.json");
             std::fs::write(&file, settings.to_string())?;
-            servers.push(Server::start(Command::new("nats-server").arg("--config").arg(file), &home)?);
+            servers.push(ServerProcess::start(Command::new("nats-server").arg("--config").arg(file), &home)?);
         }
         clients.iter().try_for_each(|address| wait_for(*address))?;
         let nats = Nats { clients, servers, _directory: directory };
@@ -65,25 +65,27 @@ impl Nats {
                                  "storage": "file", "max_msgs_per_subject": 1, "allow_msg_counter": counts });
             until("NATS to keep a stream", READY_MAX, || {
                 let mut connection = NatsConnection::open(nats.clients[0])?;
-                let made = connection.request(&format!("$JS.API.STREAM.CREATE.{name}"), &stream.to_string());
-                connection.exchange(&made).map(drop)
+                let create =
+                    connection.request(&format!("$JS.API.STREAM.CREATE.{name}"), &stream.to_string());
+                connection.exchange(&create).map(drop)
             })?;
         }
         Ok(Some(nats))
     }
 }
 
-impl System for Nats {
+impl BenchSystem for Nats {
     fn name(&self) -> &'static str {
         "nats"
     }
 
-    fn can(&self, op: Op) -> bool {
-        // Its replicas answer reads with what they have, and its leader loses requests to read where many ask.
+    fn supports(&self, op: Op) -> bool {
+        // Reads are not measured: replicas may return stale data, and the leader drops read requests under
+        // load.
         matches!(op, Op::Put | Op::Add)
     }
 
-    fn client(&self, op: Op, number: usize) -> Result<Box<dyn Client>> {
+    fn client(&self, op: Op, number: usize) -> Result<Box<dyn BenchClient>> {
         let connection = NatsConnection::open(self.clients[number % self.clients.len()])?;
         let value = "v".repeat(VALUE_BYTES);
         let request = |key: usize| match op {
@@ -98,8 +100,8 @@ impl System for Nats {
         Ok(Box::new(NatsClient { connection, requests }))
     }
 
-    fn spent(&self) -> Result<Spent> {
-        Spent::of(self.servers.iter().map(Server::pid))
+    fn usage(&self) -> Result<ResourceUsage> {
+        ResourceUsage::from_pids(self.servers.iter().map(ServerProcess::pid))
     }
 }
 
@@ -108,16 +110,16 @@ struct NatsClient {
     requests: Vec<Vec<u8>>,
 }
 
-impl Client for NatsClient {
-    fn call(&mut self, turn: usize) -> Result<()> {
-        self.connection.exchange(&self.requests[turn % self.requests.len()]).map(drop)
+impl BenchClient for NatsClient {
+    fn call(&mut self, sequence: usize) -> Result<()> {
+        self.connection.exchange(&self.requests[sequence % self.requests.len()]).map(drop)
     }
 }
 
-/// A connection that speaks NATS's protocol, as far as it is needed here.
+/// A connection that implements the required subset of the NATS protocol.
 struct NatsConnection {
     stream: BufReader<TcpStream>,
-    /// Where answers to it go.
+    /// The subject on which this connection receives replies.
     inbox: String,
 }
 
@@ -125,7 +127,7 @@ impl NatsConnection {
     fn open(address: SocketAddr) -> Result<NatsConnection> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let inbox = format!("_INBOX.{}", stream.local_addr()?.port());
         let mut connection = NatsConnection { stream: BufReader::new(stream), inbox };
         let hello = json!({ "verbose": false, "pedantic": false, "headers": true, "no_responders": true });
@@ -138,7 +140,7 @@ impl NatsConnection {
         format!("PUB {subject} {} {}\r\n{body}\r\n", self.inbox, body.len()).into_bytes()
     }
 
-    /// Sends a request, and returns the answer to it.
+    /// Sends a request and returns the reply.
     fn exchange(&mut self, request: &[u8]) -> Result<Value> {
         self.stream.get_mut().write_all(request)?;
         loop {
@@ -151,9 +153,9 @@ impl NatsConnection {
                     let bytes: usize = words.last().context("a message has a length")?.parse()?;
                     let mut body = vec![0; bytes + 2];
                     self.stream.read_exact(&mut body)?;
-                    let answer: Value = serde_json::from_slice(&body)?;
-                    ensure!(answer["error"].is_null(), "{answer}");
-                    return Ok(answer);
+                    let reply: Value = serde_json::from_slice(&body)?;
+                    ensure!(reply["error"].is_null(), "{reply}");
+                    return Ok(reply);
                 }
                 Some("INFO" | "PONG") => {}
                 _ => bail!("the server said {line:?}"),

@@ -1,6 +1,8 @@
-//! A Redis primary with two replicas: code next to data as a Function, the append-only file synced always, `WAIT 1` after each write.
+//! A Redis primary with two replicas. The logic runs as a Redis Function, the append-only file is synced on
+//! every write, and `WAIT 1` follows each write.
 //!
-//! What it acknowledges it may still lose: the replica that `WAIT` counts need not be the one that takes over.
+//! Acknowledged writes can still be lost, because the replica that `WAIT` counts may not be the one that
+//! takes over.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,32 +14,31 @@ use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::until;
 use tempfile::TempDir;
 
-use super::closed_loop::{Client, System};
-use super::server::{Server, free_address, is_installed, wait_for};
-use super::spent::Spent;
+use super::closed_loop::{BenchClient, BenchSystem};
+use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 
-/// How long an answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How long the replicas may take to be in step.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that the replicas may take to catch up.
 const REPLICAS_MAX: Duration = Duration::from_secs(60);
 /// How long a write may wait for a replica, in milliseconds.
 const WAIT_MS: &str = "5000";
-/// The functions: the same work that our guests do.
+/// Redis Functions that do the same work as the Shardloom guests.
 const LIBRARY: &str = "#!lua name=bench\n\
     redis.register_function('put', function(keys, args) redis.call('SET', keys[1], args[1]) return '' end)\n\
     redis.register_function{function_name='get', callback=function(keys) return redis.call('GET', keys[1]) end, flags={'no-writes'}}\n\
     redis.register_function('add', function(keys, args) return redis.call('INCRBY', keys[1], args[1]) end)\n";
 
-/// The three processes.
+/// A Redis primary and two replicas.
 pub(crate) struct Redis {
     primary: SocketAddr,
-    servers: Vec<Server>,
+    servers: Vec<ServerProcess>,
     _directory: TempDir,
 }
 
 impl Redis {
-    /// Starts them; none where it is not installed.
+    /// Starts the servers. Returns `None` if Redis is not installed.
     pub(crate) fn start() -> Result<Option<Redis>> {
         if !is_installed("redis-server", "apt-get install redis-server") {
             return Ok(None);
@@ -53,37 +54,37 @@ impl Redis {
         let primary = primary.context("no server")?;
         let redis = Redis { primary, servers, _directory: directory };
         let mut connection = RedisConnection::open(primary)?;
-        connection.ask(&["FUNCTION", "LOAD", LIBRARY])?;
+        connection.command(&["FUNCTION", "LOAD", LIBRARY])?;
         until("two replicas in step", REPLICAS_MAX, || {
-            connection.ask(&["SET", "probe", "1"])?;
-            let held = connection.ask(&["WAIT", "2", "100"])?;
-            ensure!(held == b"2", "{} replicas", String::from_utf8_lossy(&held));
+            connection.command(&["SET", "probe", "1"])?;
+            let acks = connection.command(&["WAIT", "2", "100"])?;
+            ensure!(acks == b"2", "{} replicas", String::from_utf8_lossy(&acks));
             Ok(())
         })?;
         Ok(Some(redis))
     }
 }
 
-fn start(directory: &Path, address: SocketAddr, primary: Option<SocketAddr>) -> Result<Server> {
+fn start(directory: &Path, address: SocketAddr, primary: Option<SocketAddr>) -> Result<ServerProcess> {
     let mut command = Command::new("redis-server");
     command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", ""]);
     command.args(["--appendonly", "yes", "--appendfsync", "always", "--dir"]).arg(directory);
     if let Some(primary) = primary {
         command.args(["--replicaof", "127.0.0.1", &primary.port().to_string()]);
     }
-    Server::start(&mut command, directory)
+    ServerProcess::start(&mut command, directory)
 }
 
-impl System for Redis {
+impl BenchSystem for Redis {
     fn name(&self) -> &'static str {
         "redis"
     }
 
-    fn can(&self, op: Op) -> bool {
+    fn supports(&self, op: Op) -> bool {
         op != Op::PutOneShard
     }
 
-    fn client(&self, op: Op, number: usize) -> Result<Box<dyn Client>> {
+    fn client(&self, op: Op, number: usize) -> Result<Box<dyn BenchClient>> {
         let mut connection = RedisConnection::open(self.primary)?;
         let value = "v".repeat(VALUE_BYTES);
         let request = |op: Op, key: usize| {
@@ -105,8 +106,8 @@ impl System for Redis {
         Ok(Box::new(RedisClient { connection, requests, waits }))
     }
 
-    fn spent(&self) -> Result<Spent> {
-        Spent::of(self.servers.iter().map(Server::pid))
+    fn usage(&self) -> Result<ResourceUsage> {
+        ResourceUsage::from_pids(self.servers.iter().map(ServerProcess::pid))
     }
 }
 
@@ -116,41 +117,41 @@ struct RedisClient {
     waits: bool,
 }
 
-impl Client for RedisClient {
-    fn call(&mut self, turn: usize) -> Result<()> {
-        let answer = self.connection.exchange(&self.requests[turn % self.requests.len()])?;
+impl BenchClient for RedisClient {
+    fn call(&mut self, sequence: usize) -> Result<()> {
+        let reply = self.connection.exchange(&self.requests[sequence % self.requests.len()])?;
         if self.waits {
-            let held = self.connection.answer()?;
-            ensure!(held != b"0", "no replica has it");
+            let acks = self.connection.read_reply()?;
+            ensure!(acks != b"0", "no replica has it");
         } else {
-            ensure!(answer.len() == VALUE_BYTES, "a value of {} bytes", answer.len());
+            ensure!(reply.len() == VALUE_BYTES, "a value of {} bytes", reply.len());
         }
         Ok(())
     }
 }
 
-/// A connection that speaks RESP2, as far as it is needed here.
+/// A connection that implements the required subset of RESP2.
 struct RedisConnection(BufReader<TcpStream>);
 
 impl RedisConnection {
     fn open(address: SocketAddr) -> Result<RedisConnection> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         Ok(RedisConnection(BufReader::new(stream)))
     }
 
-    fn ask(&mut self, words: &[&str]) -> Result<Vec<u8>> {
-        self.exchange(&encode(words))
+    fn command(&mut self, args: &[&str]) -> Result<Vec<u8>> {
+        self.exchange(&encode(args))
     }
 
     fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>> {
         self.0.get_mut().write_all(request)?;
-        self.answer()
+        self.read_reply()
     }
 
-    /// The next answer: of a number its digits, of a text its bytes.
-    fn answer(&mut self) -> Result<Vec<u8>> {
+    /// Reads the next reply: the digits of an integer, or the bytes of a string.
+    fn read_reply(&mut self) -> Result<Vec<u8>> {
         let mut line = Vec::new();
         self.0.read_until(b'\n', &mut line)?;
         let text = line.strip_suffix(b"\r\n").context("the server closed the connection")?;
@@ -168,10 +169,10 @@ impl RedisConnection {
     }
 }
 
-fn encode(words: &[&str]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        bytes.extend(format!("${}\r\n{word}\r\n", word.len()).into_bytes());
+fn encode(args: &[&str]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
+    for arg in args {
+        bytes.extend(format!("${}\r\n{arg}\r\n", arg.len()).into_bytes());
     }
     bytes
 }

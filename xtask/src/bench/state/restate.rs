@@ -1,6 +1,6 @@
-//! Three Restate servers and one process of Node.js with a virtual object. Each call is logged on two of the three
-//! servers, synced, before it runs and before it is answered; that goes for reads too. Clients speak HTTP, each to the
-//! next server in turn.
+//! Three Restate servers and a Node.js process with a virtual object. Each call, including a read, is synced
+//! to the log on two of the three servers before it runs and again before the reply. HTTP clients are spread
+//! round-robin over the servers.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,49 +13,51 @@ use serde_json::json;
 use shardloom_harness::until;
 use tempfile::TempDir;
 
-use super::closed_loop::{Client, System};
-use super::ours::KeepingClient;
-use super::server::{Server, free_address, is_installed, wait_for};
-use super::spent::Spent;
+use super::closed_loop::{BenchClient, BenchSystem};
+use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::shardloom::PinnedClient;
+use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 use crate::bench::connection::Connection;
 
 /// The SDK needs Node.js 22.
 const INSTALL: &str = "npm install --global @restatedev/restate-server-linux-x64 @restatedev/restate-sdk";
-/// The object.
+/// The source of the virtual object.
 const SERVICE: &str = include_str!("restate.cjs");
-/// How long the three may take until they run calls.
+/// The time that the servers may take until they run calls.
 const READY_MAX: Duration = Duration::from_secs(120);
-/// So many keys reach each of its 24 partitions.
+/// Enough keys to reach each of Restate's 24 partitions.
 const PROBES: usize = 200;
 
-/// The four processes.
+/// Three Restate servers and the service process.
 pub(crate) struct Restate {
     clients: Vec<SocketAddr>,
-    servers: Vec<Server>,
+    servers: Vec<ServerProcess>,
     _directory: TempDir,
 }
 
-/// Where one server listens.
-struct Addresses {
+/// The listen addresses of one server.
+struct RestateAddresses {
     peers: SocketAddr,
     admin: SocketAddr,
     clients: SocketAddr,
 }
 
 impl Restate {
-    /// Starts them; none where it is not installed.
+    /// Starts all processes. Returns `None` if Restate is not installed.
     pub(crate) fn start() -> Result<Option<Restate>> {
-        let root = Command::new("npm").args(["root", "--global"]).output().map(|told| told.stdout);
+        let root = Command::new("npm").args(["root", "--global"]).output().map(|output| output.stdout);
         let root = String::from_utf8(root.unwrap_or_default())?;
-        // The package `restate-server` would start it as a child, whose time is not counted and which outlives it.
+        // The `restate-server` package would start the server as a child process, whose CPU time is not
+        // counted and which outlives its parent.
         let program = format!("{}/@restatedev/restate-server-linux-x64/bin/restate-server", root.trim());
         if !is_installed(&program, INSTALL) {
             return Ok(None);
         }
         let directory = TempDir::new()?;
-        let addresses =
-            |_| Ok(Addresses { peers: free_address()?, admin: free_address()?, clients: free_address()? });
+        let addresses = |_| {
+            Ok(RestateAddresses { peers: free_address()?, admin: free_address()?, clients: free_address()? })
+        };
         let nodes = (0..3).map(addresses).collect::<Result<Vec<_>>>()?;
         let start =
             |number: usize| start(&program, &directory.path().join(number.to_string()), number, &nodes);
@@ -66,10 +68,10 @@ impl Restate {
         let mut node = Command::new("node");
         node.arg(file).arg(service.port().to_string());
         node.env("NODE_PATH", root.trim()).env("RESTATE_LOGGING", "ERROR");
-        servers.push(Server::start(&mut node, directory.path())?);
+        servers.push(ServerProcess::start(&mut node, directory.path())?);
         wait_for(service)?;
 
-        // Told again, it answers 200 and not 201.
+        // A repeated registration returns 200 instead of 201.
         let deployment = post("/deployments", &json!({ "uri": format!("http://{service}") }).to_string());
         until("Restate to know the object", READY_MAX, || {
             Connection::open(nodes[0].admin)?.exchange(&deployment)
@@ -88,8 +90,8 @@ impl Restate {
     }
 }
 
-fn start(program: &str, home: &Path, number: usize, nodes: &[Addresses]) -> Result<Server> {
-    let Addresses { peers, admin, clients } = &nodes[number];
+fn start(program: &str, home: &Path, number: usize, nodes: &[RestateAddresses]) -> Result<ServerProcess> {
+    let RestateAddresses { peers, admin, clients } = &nodes[number];
     let all: Vec<String> = nodes.iter().map(|node| format!("http://{}", node.peers)).collect();
     let settings = format!(
         r#"
@@ -112,7 +114,7 @@ fn start(program: &str, home: &Path, number: usize, nodes: &[Addresses]) -> Resu
     let file = home.join("restate.toml");
     fs::create_dir_all(home)?;
     fs::write(&file, settings)?;
-    Server::start(Command::new(program).arg("--config-file").arg(file), home)
+    ServerProcess::start(Command::new(program).arg("--config-file").arg(file), home)
 }
 
 fn post(path: &str, body: &str) -> Vec<u8> {
@@ -121,16 +123,16 @@ fn post(path: &str, body: &str) -> Vec<u8> {
         .into_bytes()
 }
 
-impl System for Restate {
+impl BenchSystem for Restate {
     fn name(&self) -> &'static str {
         "restate"
     }
 
-    fn can(&self, op: Op) -> bool {
+    fn supports(&self, op: Op) -> bool {
         op != Op::PutOneShard
     }
 
-    fn client(&self, op: Op, number: usize) -> Result<Box<dyn Client>> {
+    fn client(&self, op: Op, number: usize) -> Result<Box<dyn BenchClient>> {
         let mut connection = Connection::open(self.clients[number % self.clients.len()])?;
         let value = json!("v".repeat(VALUE_BYTES)).to_string();
         let request = |op: Op, key: usize| {
@@ -144,10 +146,10 @@ impl System for Restate {
         if op == Op::Get {
             (0..KEYS).try_for_each(|key| connection.exchange(&request(Op::Put, key)))?;
         }
-        Ok(Box::new(KeepingClient { connection, requests: (0..KEYS).map(|key| request(op, key)).collect() }))
+        Ok(Box::new(PinnedClient { connection, requests: (0..KEYS).map(|key| request(op, key)).collect() }))
     }
 
-    fn spent(&self) -> Result<Spent> {
-        Spent::of(self.servers.iter().map(Server::pid))
+    fn usage(&self) -> Result<ResourceUsage> {
+        ResourceUsage::from_pids(self.servers.iter().map(ServerProcess::pid))
     }
 }

@@ -1,4 +1,4 @@
-//! Somebody else's server as a child process, found on this machine or left out.
+//! Runs a third-party server as a child process, if it is installed.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,36 +9,37 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use shardloom_harness::until;
 
-/// How long a server may take until it listens.
+/// The time that a server may take to start listening.
 const READY_MAX: Duration = Duration::from_secs(30);
 
-/// A running server; killed when dropped.
-pub(crate) struct Server(Child);
+/// A running server, which is killed on drop.
+pub(crate) struct ServerProcess(Child);
 
-impl Server {
-    /// Starts it, its output in a file of its directory.
-    pub(crate) fn start(command: &mut Command, directory: &Path) -> Result<Server> {
+impl ServerProcess {
+    /// Starts a server with its output redirected to a log file in `directory`.
+    pub(crate) fn start(command: &mut Command, directory: &Path) -> Result<ServerProcess> {
         std::fs::create_dir_all(directory)?;
         let log = File::create(directory.join("log"))?;
         let command = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        Ok(Server(command.spawn().with_context(|| format!("cannot start {:?}", command.get_program()))?))
+        Ok(ServerProcess(
+            command.spawn().with_context(|| format!("cannot start {:?}", command.get_program()))?,
+        ))
     }
 
-    /// Its process id.
     pub(crate) fn pid(&self) -> u32 {
         self.0.id()
     }
 }
 
-impl Drop for Server {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Whether a program is installed; says how to install it if not.
+/// Returns whether a program is installed. If not, prints how to install it.
 pub(crate) fn is_installed(program: &str, install: &str) -> bool {
     let found = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     let found = found.is_ok_and(|status| status.success());
@@ -48,12 +49,12 @@ pub(crate) fn is_installed(program: &str, install: &str) -> bool {
     found
 }
 
-/// A free port on loopback.
+/// Returns a loopback address with a free port.
 pub(crate) fn free_address() -> Result<SocketAddr> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?)
 }
 
-/// Waits until somebody listens there.
+/// Waits until `address` accepts connections.
 pub(crate) fn wait_for(address: SocketAddr) -> Result<()> {
     until("a server to listen", READY_MAX, || Ok(TcpStream::connect(address).map(drop)?))
 }

@@ -1,4 +1,4 @@
-//! Makes a component of a module that was compiled for WASI 0.1.
+//! Wraps a WASI 0.1 module as a component.
 
 use anyhow::Context;
 use wasi_preview1_component_adapter_provider::{
@@ -10,11 +10,11 @@ use wit_parser::Resolve;
 use super::super::super::new;
 use super::realloc;
 
-/// Makes it of this world.
-pub(super) fn of(module: &[u8], world: &str) -> anyhow::Result<Vec<u8>> {
+/// Creates a component for `world` from `module`.
+pub(super) fn from_module(module: &[u8], world: &str) -> anyhow::Result<Vec<u8>> {
     let mut module = realloc::add(module)?;
     let wit = tempfile::tempdir().context("cannot create a temporary directory for the WIT files")?;
-    new::put_interfaces(wit.path())?;
+    new::write_wit_files(wit.path())?;
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit.path()).context("cannot load the WIT files")?;
     let world = resolve.select_world(&[package], Some(world))?;

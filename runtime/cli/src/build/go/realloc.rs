@@ -1,94 +1,96 @@
-//! Adds `cabi_realloc` to a module of Go: the function by which a host takes room for what it hands in.
+//! Adds `cabi_realloc` to a Go module. The host calls it to allocate guest memory for the data that it passes
+//! in.
 //!
-//! In Go it would go through Go's scheduler, which asks for the time; and whoever asks for anything while a host hands something in
-//! traps. So it is a function of its own, over memory that the SDK keeps for it.
+//! A Go implementation would enter the Go scheduler, which reads the clock, and calling any import while the
+//! host is passing data in traps. So it is a standalone function that allocates from memory reserved by the
+//! SDK.
 
 use anyhow::{Context, ensure};
 use wasm_encoder::{Encode, Module, RawSection, SectionId};
 use wasmparser::{DataKind, Operator, Parser, Payload, TypeRef};
 
-/// The function; ROOM is where the SDK's variable lies.
+/// The function's source. `ROOM` is a placeholder for the address of the SDK's variable.
 const FUNCTION: &str = include_str!("realloc.wat");
 
-/// How that variable begins.
-const MARK: &[u8] = b"shardloom memory";
+/// The bytes at the start of that variable.
+const MARKER: &[u8] = b"shardloom memory";
 
-/// Adds the function.
+/// Returns `module` with `cabi_realloc` added.
 pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let about = About::of(module)?;
-    let room = about.room.context(
+    let info = ModuleInfo::parse(module)?;
+    let arena_address = info.arena_address.context(
         "the module does not use the Shardloom SDK; register a handler with shardloom/shard or shardloom/web",
     )?;
-    let function = wat::parse_str(FUNCTION.replace("ROOM", &room.to_string()))?;
+    let function = wat::parse_str(FUNCTION.replace("ROOM", &arena_address.to_string()))?;
     let function_type = section(&function, SectionId::Type)?;
     let function_code = section(&function, SectionId::Code)?;
     let mut export = vec![1];
     "cabi_realloc".encode(&mut export);
     export.push(0);
-    about.functions.encode(&mut export);
+    info.functions.encode(&mut export);
     let mut declared = vec![1];
-    about.types.encode(&mut declared);
+    info.types.encode(&mut declared);
 
     let mut added = Module::new();
     for payload in Parser::new(0).parse_all(module) {
         let Some((id, range)) = payload?.as_section() else { continue };
-        let more = [
+        let addition = [
             (SectionId::Type, function_type),
             (SectionId::Function, &declared),
             (SectionId::Export, &export),
             (SectionId::Code, function_code),
         ];
-        let more = more.into_iter().find(|(section, _)| *section as u8 == id);
+        let addition = addition.into_iter().find(|(section, _)| *section as u8 == id);
         let data = &module[range];
-        match more {
-            Some((_, more)) => added.section(&RawSection { id, data: &joined(data, more)? }),
+        match addition {
+            Some((_, addition)) => added.section(&RawSection { id, data: &merge_sections(data, addition)? }),
             None => added.section(&RawSection { id, data }),
         };
     }
     Ok(added.finish())
 }
 
-/// What has to be known of a module to add a function.
+/// The facts about a module that are needed to add a function.
 #[derive(Default)]
-struct About {
+struct ModuleInfo {
     types: u32,
-    /// Those that it imports and its own.
+    /// The number of imported and defined functions.
     functions: u32,
-    /// Where the SDK's variable lies.
-    room: Option<u32>,
+    /// The address of the SDK's variable.
+    arena_address: Option<u32>,
 }
 
-impl About {
-    fn of(module: &[u8]) -> anyhow::Result<About> {
-        let mut about = About::default();
+impl ModuleInfo {
+    fn parse(module: &[u8]) -> anyhow::Result<ModuleInfo> {
+        let mut info = ModuleInfo::default();
         for payload in Parser::new(0).parse_all(module) {
             match payload? {
-                Payload::TypeSection(types) => about.types = types.count(),
+                Payload::TypeSection(types) => info.types = types.count(),
                 Payload::ImportSection(imports) => {
                     for import in imports.into_imports() {
-                        about.functions += u32::from(matches!(import?.ty, TypeRef::Func(_)));
+                        info.functions += u32::from(matches!(import?.ty, TypeRef::Func(_)));
                     }
                 }
-                Payload::FunctionSection(functions) => about.functions += functions.count(),
+                Payload::FunctionSection(functions) => info.functions += functions.count(),
                 Payload::DataSection(segments) => {
                     for segment in segments {
                         let segment = segment?;
-                        let marked = segment.data.windows(MARK.len()).position(|part| part == MARK);
+                        let marked = segment.data.windows(MARKER.len()).position(|part| part == MARKER);
                         if let (Some(at), DataKind::Active { offset_expr, .. }) = (marked, segment.kind)
                             && let Operator::I32Const { value } = offset_expr.get_operators_reader().read()?
                         {
-                            about.room = Some(u32::try_from(value)? + u32::try_from(at)?);
+                            info.arena_address = Some(u32::try_from(value)? + u32::try_from(at)?);
                         }
                     }
                 }
                 _ => {}
             }
         }
-        Ok(about)
+        Ok(info)
     }
 }
 
-/// What a section of a module holds.
+/// Returns the contents of a module's section.
 fn section(module: &[u8], wanted: SectionId) -> anyhow::Result<&[u8]> {
     for payload in Parser::new(0).parse_all(module) {
         if let Some((id, range)) = payload?.as_section()
@@ -100,13 +102,13 @@ fn section(module: &[u8], wanted: SectionId) -> anyhow::Result<&[u8]> {
     anyhow::bail!("the module has no {wanted:?} section")
 }
 
-/// The entries of two sections of a kind in one: each begins with their number.
-fn joined(first: &[u8], more: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let counted = |section| {
+/// Concatenates the entries of two sections of the same kind. Each section starts with its entry count.
+fn merge_sections(first: &[u8], more: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let read_count = |section| {
         let mut reader = wasmparser::BinaryReader::new(section, 0);
         anyhow::Ok((reader.read_var_u32()?, reader.original_position()))
     };
-    let ((first_count, first_at), (more_count, more_at)) = (counted(first)?, counted(more)?);
+    let ((first_count, first_at), (more_count, more_at)) = (read_count(first)?, read_count(more)?);
     ensure!(more_count == 1, "expected exactly one function to add to the module");
     let mut all = Vec::with_capacity(first.len() + more.len());
     (first_count + more_count).encode(&mut all);

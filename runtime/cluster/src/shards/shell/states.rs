@@ -1,4 +1,4 @@
-//! Between the protocol and the states of shards: batches in, states made before a shard is served.
+//! Connects the protocol to the shard states: submits batches, and opens a shard's state before it is served.
 
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::node::NodeEvent;
@@ -7,21 +7,22 @@ use tokio::task::JoinError;
 
 use super::Shell;
 use crate::ClusterError;
-use crate::shards::state::{Copy, Opened, Spare, StateError, StateNews, Submission};
+use crate::shards::state::{Compaction, ReplayedState, StateCopy, StateError, StateEvent, Submission};
 
-/// States that are made in one go, on one thread: the first are served while the others are being made.
-const OPENED_TOGETHER: usize = 64;
-/// Bytes of batches in one event: what is written in one submission, and sent in one message.
+/// The number of states opened per blocking task. Earlier groups are served while later ones are still
+/// opening.
+const OPEN_GROUP_SIZE: usize = 64;
+/// The size of the batches in one event, which become one submission and one message.
 const EVENT_BYTES_MAX: usize = 1 << 20;
 
-/// States that were made together.
-pub(super) type MadeStates = Vec<(ShardEpoch, Result<Opened, StateError>)>;
+/// The results of opening one group of states.
+pub(super) type OpenResults = Vec<(ShardEpoch, Result<ReplayedState, StateError>)>;
 
 impl Shell {
-    /// Gives batches to the core: in one event, unless they are large.
+    /// Passes batches to the core in one event, or in several if they are large.
     pub(super) fn on_batches(&mut self, submissions: Vec<Submission>) {
-        if !self.has_room_for(&submissions) {
-            return self.forgo(submissions);
+        if !self.has_space_for(&submissions) {
+            return self.discard_batches(submissions);
         }
         let (mut batches, mut bytes) = (Vec::new(), 0);
         for Submission { at, batch } in submissions {
@@ -37,40 +38,40 @@ impl Shell {
         }
     }
 
-    /// The epoch of a batch was gone when it came: so is the state that numbered it.
-    pub(super) fn refused(&self, at: ShardEpoch) {
+    /// Handles a batch from a stale epoch. The state that sequenced it is already gone.
+    pub(super) fn on_batch_rejected(&self, at: ShardEpoch) {
         tracing::debug!(shard = %at.shard, epoch = %at.epoch, "rejected a batch from a stale epoch");
     }
 
-    /// A snapshot that arrived is not to be used.
-    pub(super) fn discard(&self, snapshot: SnapshotId) {
-        let copy = Copy::of(snapshot);
-        self.parts.state.db.forget(copy);
+    /// Discards a received snapshot.
+    pub(super) fn discard_snapshot(&self, snapshot: SnapshotId) {
+        let copy = StateCopy::from_snapshot_id(snapshot);
+        self.parts.state.db.forget_snapshot(copy);
         self.parts.state.unflushed.delete([copy]);
     }
 
-    pub(super) fn on_state_news(&mut self, news: StateNews) {
-        match news {
-            StateNews::Compact(spare) => {
-                for Spare { copy, upto, beyond } in spare {
-                    // What another copy of the shard's state holds says nothing about the log as it is now.
+    pub(super) fn on_state_event(&mut self, event: StateEvent) {
+        match event {
+            StateEvent::Compact(compactions) => {
+                for Compaction { copy, upto, beyond } in compactions {
+                    // A flush of a different state copy says nothing about the current log.
                     if self.parts.state.db.current(copy.shard).copy == copy {
-                        self.node_step(NodeEvent::Compact { shard: copy.shard, upto, beyond });
+                        self.node_step(NodeEvent::Compact { shard: copy.shard, upto, retention: beyond });
                     }
                 }
             }
-            StateNews::Arrived { from, at, base, snapshot } => {
+            StateEvent::Arrived { from, at, base, snapshot } => {
                 self.node_step(NodeEvent::SnapshotArrived { from, shard: at, base, snapshot });
             }
-            StateNews::Sent { to, at, transfer } => {
+            StateEvent::Sent { to, at, transfer } => {
                 self.node_step(NodeEvent::SnapshotSent { to, shard: at, transfer });
             }
         }
     }
 
-    /// A shard is to be served: once its state is made.
+    /// Queues a shard to be served once its state is open.
     pub(super) fn begin_serving(&mut self, at: ShardEpoch) {
-        // The core may be further by now; then it has said, or says next, that the shard is not served any more.
+        // The core may have moved on, in which case it has issued or will issue `NotServing` for the shard.
         if self.parts.node.serving(at.shard) == Some(at.epoch)
             && let Some(core) = self.parts.node.shard_core(at.shard)
         {
@@ -78,9 +79,9 @@ impl Shell {
         }
     }
 
-    /// Has the states made of all shards that are to be served: it may take a while, and must not hold up leases.
+    /// Opens the queued states on blocking threads, because this can be slow and must not delay leases.
     pub(super) fn open_states(&mut self) {
-        for part in self.to_open.chunks(OPENED_TOGETHER) {
+        for part in self.to_open.chunks(OPEN_GROUP_SIZE) {
             let (part, replay) = (part.to_vec(), self.parts.state.replay.clone());
             self.opening.spawn_blocking(move || {
                 part.into_iter().map(|(at, last)| (at, replay.open(at, last))).collect()
@@ -89,19 +90,19 @@ impl Shell {
         self.to_open.clear();
     }
 
-    /// States are made: calls may start where the shard is still to be served.
-    pub(super) fn on_opened(&mut self, opened: Result<MadeStates, JoinError>) -> Result<(), ClusterError> {
+    /// Starts serving the opened states whose shards are still in the same epoch.
+    pub(super) fn on_opened(&mut self, opened: Result<OpenResults, JoinError>) -> Result<(), ClusterError> {
         let opened = opened.map_err(|error| ClusterError::Raft { reason: error.to_string() })?;
         for (at, state) in opened {
             if self.parts.node.serving(at.shard) != Some(at.epoch) {
                 continue;
             }
             let (state, committed) = state?;
-            // The state first: the first call looks for it.
+            // Register the state first, because the first call looks it up.
             self.parts.state.states.start(state, committed);
             self.parts.serving.start(at.shard, at.epoch);
         }
-        self.parts.serving.bump();
+        self.parts.serving.notify_changed();
         Ok(())
     }
 }

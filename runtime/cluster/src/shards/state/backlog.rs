@@ -1,7 +1,7 @@
-//! Backpressure from the database: writers wait, in order, while too much of what they wrote is unflushed.
+//! Backpressure from the database: writers wait, in order, while too many written bytes are unflushed.
 //!
 //! Only writes to shards that this node owns count, because only these are held in memory. Bytes that the
-//! flusher cannot take yet do not count either, so that one shard cannot block the others for good.
+//! flusher cannot take yet do not count either, so that one shard cannot block the others indefinitely.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 /// How long a node counts as backlogged after a write had to wait. Also limits the rate of log warnings.
 const WARNING_PERIOD: Duration = Duration::from_secs(30);
 
-/// Backpressure figures for metrics and warnings.
+/// Backpressure statistics for metrics and warnings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BacklogFigures {
+pub struct BacklogStats {
     /// Bytes that count against `unflushed_bytes_max`.
     pub bytes: u64,
     /// Writes that had to wait, since the node started.
@@ -37,7 +37,8 @@ pub(super) struct WriterQueue {
 }
 
 impl WriterQueue {
-    /// Waits for its turn, and then until `reserve` succeeds. Returns false if that takes longer than `wait`.
+    /// Waits to reach the head of the queue, and then until `reserve` succeeds. Returns false if that takes
+    /// longer than `wait`.
     pub(super) async fn wait(&self, wait: Duration, reserve: impl Fn() -> bool) -> bool {
         self.delayed.fetch_add(1, Ordering::Relaxed);
         self.warn();
@@ -57,9 +58,9 @@ impl WriterQueue {
         self.progress.notify_one();
     }
 
-    pub(super) fn figures(&self, bytes: u64) -> BacklogFigures {
+    pub(super) fn stats(&self, bytes: u64) -> BacklogStats {
         let warned = *self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        BacklogFigures {
+        BacklogStats {
             bytes,
             delayed: self.delayed.load(Ordering::Relaxed),
             rejected: self.rejected.load(Ordering::Relaxed),

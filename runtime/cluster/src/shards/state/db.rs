@@ -1,7 +1,8 @@
-//! The states of all shards on this disk: one table of `state.db`, and what is known of each shard in memory.
+//! The states of all shards on this disk: one table in `state.db`, plus per-shard metadata in memory.
 //!
-//! What is in the database follows the logs: every step of it covers some entries of one log, and the meta record that says up to where is
-//! written with them. It is durable after a checkpoint, and the log gives up nothing before.
+//! The database follows the logs. Each write covers a run of entries from one log, and includes the meta
+//! record with the applied position. Writes become durable at a checkpoint, and the log purges nothing before
+//! then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,45 +10,45 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use shardloom_sharding::ids::ShardId;
-use shardloom_sharding::requests::{RequestId, RequestMemory};
-use shardloom_store::db::Care;
+use shardloom_sharding::requests::{RequestHistory, RequestId};
+use shardloom_store::db::RecoveryOptions;
 use shardloom_store::{Batch, Db, DbError, DiskSpace, Table};
 use tokio::sync::Notify;
 
 use super::error::StateError;
 use super::fold::Fold;
 use super::generations::Generation;
-use super::keys::{self, Copy, PREFIX_BYTES};
+use super::keys::{self, PREFIX_BYTES, StateCopy};
 use super::limits::{
-    DELETE_ROWS_MAX, FLUSH_RESERVE_BYTES, REQUESTS_STORED_BYTES_MAX, SCAN_PAGE_ROWS, STEP_ROOM_BYTES,
+    DELETE_ROWS_MAX, FLUSH_RESERVE_BYTES, REQUESTS_STORED_BYTES_MAX, SCAN_PAGE_ROWS, STEP_RESERVE_BYTES,
 };
-use super::meta::{self, KeptReply, ShardMeta};
+use super::meta::{self, ShardMeta, StoredReply};
 use super::meta_rows;
-use super::scan::after;
+use super::scan::next_key;
 
 /// The table of all states.
 const TABLE: &str = "shards";
-/// After every key: none has such a byte behind its copy.
+/// Sorts after every key, because no key has this byte after its prefix.
 const AFTER_ALL: &[u8] = &[u8::MAX; PREFIX_BYTES + 1];
-/// The bytes of a value's key before its [`keys::state_key`].
-const STATE_KEY_AT: usize = 9;
+/// The offset of the [`keys::state_key`] within a value's key.
+const STATE_KEY_OFFSET: usize = 9;
 
-/// The copy of a shard's state that is in use.
+/// The copy of a shard's state that is in use, with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Current {
-    pub(crate) copy: Copy,
+pub(crate) struct CurrentCopy {
+    pub(crate) copy: StateCopy,
     pub(crate) meta: ShardMeta,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    /// The copies in use; a shard that is not here uses an empty generation 0.
-    current: BTreeMap<ShardId, Current>,
-    /// Snapshots that are whole and not in use yet.
-    arrived: BTreeMap<Copy, ShardMeta>,
-    /// The last generation that was given to any copy.
+struct Catalog {
+    /// The copies in use. A missing shard uses an empty generation 0.
+    current: BTreeMap<ShardId, CurrentCopy>,
+    /// Complete snapshots that are not installed yet.
+    received: BTreeMap<StateCopy, ShardMeta>,
+    /// The last generation assigned for each shard.
     newest: BTreeMap<ShardId, u32>,
-    /// Shards whose copy in use is damaged or gone: it is neither read nor written.
+    /// Shards whose current copy is damaged or missing. The copy is neither read nor written.
     damaged: BTreeSet<ShardId>,
 }
 
@@ -57,95 +58,97 @@ pub(crate) struct StateDb {
     db: Db,
     table: Table,
     space: DiskSpace,
-    known: Mutex<Known>,
-    /// A read has found damage.
+    catalog: Mutex<Catalog>,
+    /// Signalled when a read detects damage.
     broken: Notify,
 }
 
 impl StateDb {
-    /// Opens the database, or makes it, and says which copies in it are damaged. What is in use says
-    /// [`StateDb::adopt`]. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails, or has no room to save what is sound.
+    /// Opens or creates the database, and returns the damaged copies in it. The caller selects the current
+    /// copies with [`StateDb::adopt`]. Fails if the disk has no space to salvage the intact data. Blocks on
+    /// disk I/O.
     pub(crate) fn open(
         dir: &Path,
         space: &DiskSpace,
         checkpoints: u64,
-    ) -> Result<(StateDb, BTreeSet<Copy>), StateError> {
-        let care = Care { table: TABLE, group_bytes: PREFIX_BYTES, checkpoints, space };
-        let opened = Db::open_with_care(dir, "state", &care)?;
+    ) -> Result<(StateDb, BTreeSet<StateCopy>), StateError> {
+        let care = RecoveryOptions { table: TABLE, group_bytes: PREFIX_BYTES, checkpoints, space };
+        let opened = Db::open_with_recovery(dir, "state", &care)?;
         let damaged = opened.damaged.iter().filter_map(|group| Some(keys::split(group)?.0)).collect();
         let (db, table) = (opened.db.clone(), opened.db.table(TABLE)?);
-        let db = StateDb { db, table, space: space.clone(), known: Mutex::default(), broken: Notify::new() };
+        let db =
+            StateDb { db, table, space: space.clone(), catalog: Mutex::default(), broken: Notify::new() };
         Ok((db, damaged))
     }
 
-    /// Removes what was kept of a damaged database, once nothing is missing. Blocks on the disk.
-    pub(crate) fn forget_damaged(&self) -> Result<(), StateError> {
-        Ok(self.db.forget_damaged()?)
+    /// Deletes the retained files of a damaged database, once no state is missing. Blocks on disk I/O.
+    pub(crate) fn delete_damaged_files(&self) -> Result<(), StateError> {
+        Ok(self.db.remove_damaged_copies()?)
     }
 
-    /// Makes sure of room for one step, so that a disk that gets full under it does no harm; the reserve
-    /// stays.
-    fn make_room(&self) -> Result<(), StateError> {
-        Ok(self.db.make_room_beside(&self.space, STEP_ROOM_BYTES, self.reserve())?)
+    /// Reserves space for one write, so that the disk filling up during the write is harmless. Leaves the
+    /// flush reserve untouched.
+    fn reserve_space(&self) -> Result<(), StateError> {
+        Ok(self.db.reserve_space_with_headroom(
+            &self.space,
+            STEP_RESERVE_BYTES,
+            self.flush_reserve_bytes(),
+        )?)
     }
 
-    /// The same for a step by which the logs can give something up, or rows go: it may use the reserve.
-    fn make_room_to_free(&self) -> Result<(), StateError> {
-        Ok(self.db.make_room_to_free(&self.space, STEP_ROOM_BYTES, self.reserve())?)
+    /// Reserves space for a write that lets the logs purge entries or deletes rows. May use the flush
+    /// reserve.
+    fn reserve_space_for_cleanup(&self) -> Result<(), StateError> {
+        Ok(self.db.reserve_space_for_removals(&self.space, STEP_RESERVE_BYTES, self.flush_reserve_bytes())?)
     }
 
-    /// What is kept for such steps, in bytes: less on a disk that is small by its marks.
-    fn reserve(&self) -> u64 {
+    /// Returns the size of the flush reserve, which is smaller on a disk with a small low watermark.
+    fn flush_reserve_bytes(&self) -> u64 {
         FLUSH_RESERVE_BYTES.min(self.space.marks().low_bytes / 2)
     }
 
-    /// The room on the disk.
     pub(crate) fn space(&self) -> &DiskSpace {
         &self.space
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn catalog(&self) -> MutexGuard<'_, Catalog> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Completes when a read has found damage: the node must end.
+    /// Completes when a read has detected damage. The node must then exit.
     pub(crate) async fn broken(&self) {
         self.broken.notified().await;
     }
 
-    /// Takes note of damage that a read has found.
-    fn noticing<T>(&self, read: Result<T, DbError>) -> Result<T, StateError> {
+    /// Passes a read result through, and signals `broken` if it reports damage.
+    fn check_damage<T>(&self, read: Result<T, DbError>) -> Result<T, StateError> {
         if read.as_ref().is_err_and(DbError::is_damaged) {
             self.broken.notify_one();
         }
         Ok(read?)
     }
 
-    /// How often the database was made durable.
+    /// Returns the number of checkpoints so far.
     pub(crate) fn checkpoints(&self) -> u64 {
         self.db.checkpoints()
     }
 
-    /// Makes everything durable that was written before; the new count of checkpoints. Blocks on the disk.
+    /// Makes all earlier writes durable, and returns the new checkpoint count. Blocks on disk I/O.
     pub(crate) fn checkpoint(&self) -> Result<u64, StateError> {
-        self.make_room_to_free()?;
+        self.reserve_space_for_cleanup()?;
         Ok(self.db.checkpoint()?)
     }
 
-    /// Gives room back that deleted rows have left, where that does not take long. Blocks on the disk.
-    pub(crate) fn tidy(&self) -> Result<(), StateError> {
-        match self.db.tidy(&self.space) {
-            Err(error) if error.is_no_room() => Ok(()),
-            tidied => Ok(tidied?),
+    /// Reclaims the space of deleted rows, if that can be done quickly. Blocks on disk I/O.
+    pub(crate) fn reclaim_space(&self) -> Result<(), StateError> {
+        match self.db.compact_if_needed(&self.space) {
+            Err(error) if error.is_no_space() => Ok(()),
+            result => Ok(result?),
         }
     }
 
-    /// Every copy that has a row. Reads one row of each.
-    pub(crate) fn copies(&self) -> Result<Vec<Copy>, StateError> {
+    /// Returns every copy that has a row. Reads one row per copy.
+    pub(crate) fn copies(&self) -> Result<Vec<StateCopy>, StateError> {
         let (mut found, mut start) = (Vec::new(), Bytes::new());
         while let Some(key) = self.table.keys(&start..AFTER_ALL, 1)?.pop() {
             let Some((copy, _)) = keys::split(&key) else {
@@ -160,91 +163,91 @@ impl StateDb {
         Ok(found)
     }
 
-    /// The meta record of a copy; none if it has none.
-    pub(crate) fn meta(&self, copy: Copy) -> Result<Option<ShardMeta>, StateError> {
+    /// Returns the meta record of a copy, if it has one.
+    pub(crate) fn meta(&self, copy: StateCopy) -> Result<Option<ShardMeta>, StateError> {
         meta_rows::read(&self.table, copy)
     }
 
     /// Applies a batch together with the metadata that describes its result.
-    fn apply_with_meta(&self, copy: Copy, meta: &ShardMeta, mut batch: Batch) -> Result<(), StateError> {
+    fn apply_with_meta(&self, copy: StateCopy, meta: &ShardMeta, mut batch: Batch) -> Result<(), StateError> {
         meta_rows::write(&self.table, copy, meta, &mut batch)?;
         Ok(self.table.apply(batch)?)
     }
 
-    /// Puts a copy into use, at start.
-    pub(crate) fn adopt(&self, copy: Copy, meta: ShardMeta) {
-        let mut known = self.known();
-        known.note(copy);
-        known.current.insert(copy.shard, Current { copy, meta });
+    /// Makes a copy current at startup.
+    pub(crate) fn adopt(&self, copy: StateCopy, meta: ShardMeta) {
+        let mut catalog = self.catalog();
+        catalog.record_generation(copy);
+        catalog.current.insert(copy.shard, CurrentCopy { copy, meta });
     }
 
-    /// Takes note that the copy in use is damaged: another takes its place, or what is left is
+    /// Makes a copy current and marks it as damaged. It is later replaced, or its intact part is
     /// [accepted](StateDb::accept).
-    pub(crate) fn give_out(&self, copy: Copy, meta: ShardMeta) {
+    pub(crate) fn adopt_damaged(&self, copy: StateCopy, meta: ShardMeta) {
         self.adopt(copy, meta);
-        self.known().damaged.insert(copy.shard);
+        self.catalog().damaged.insert(copy.shard);
     }
 
-    /// Whether the copy in use is damaged.
+    /// Returns whether the shard's current copy is damaged.
     pub(crate) fn is_damaged(&self, shard: ShardId) -> bool {
-        self.known().damaged.contains(&shard)
+        self.catalog().damaged.contains(&shard)
     }
 
-    /// Goes on with what is left of a damaged copy, as an operator has accepted; durable when it returns.
-    /// Blocks on the disk.
+    /// Durably continues with the intact part of a damaged copy, after an operator has accepted the loss.
+    /// Blocks on disk I/O.
     pub(crate) fn accept(&self, shard: ShardId) -> Result<(), StateError> {
-        let Current { copy, mut meta } = self.current(shard);
-        self.make_room_to_free()?;
-        self.table.accept(&copy.row(&[]))?;
-        // What was written down of sizes and replies counts what is lost, too.
+        let CurrentCopy { copy, mut meta } = self.current(shard);
+        self.reserve_space_for_cleanup()?;
+        self.table.accept_data_loss(&copy.row(&[]))?;
+        // The recorded sizes and reply count still include the lost data.
         let replies = self.replies(copy)?;
-        meta.replies = replies.iter().map(|kept| kept.ordinal + 1).max().unwrap_or(0);
-        meta.bytes = self.sizes(copy)?;
+        meta.replies = replies.iter().map(|stored| stored.ordinal + 1).max().unwrap_or(0);
+        meta.bytes = self.count_sizes(copy)?;
         self.apply_with_meta(copy, &meta, Batch::default())?;
         self.checkpoint()?;
         tracing::warn!(
             %shard, bytes = meta.bytes.values().sum::<u64>(),
             "continuing with the intact part of a damaged shard state"
         );
-        let mut known = self.known();
-        known.damaged.remove(&shard);
-        known.current.insert(shard, Current { copy, meta });
+        let mut catalog = self.catalog();
+        catalog.damaged.remove(&shard);
+        catalog.current.insert(shard, CurrentCopy { copy, meta });
         Ok(())
     }
 
-    /// Bytes of keys and values by workload, counted anew.
-    fn sizes(&self, copy: Copy) -> Result<BTreeMap<String, u64>, StateError> {
+    /// Recomputes the bytes of keys and values per workload.
+    fn count_sizes(&self, copy: StateCopy) -> Result<BTreeMap<String, u64>, StateError> {
         let (mut sizes, mut start) = (BTreeMap::new(), Bytes::new());
         loop {
             let rows = self.rows(copy, &start, SCAN_PAGE_ROWS)?;
             let Some((last, _)) = rows.last() else { return Ok(sizes) };
-            start = after(last);
+            start = next_key(last);
             for (key, value) in &rows {
-                if let Some((workload, key)) = keys::value_of(key) {
+                if let Some((workload, key)) = keys::parse_value_key(key) {
                     *sizes.entry(workload.to_owned()).or_default() += (key.len() + value.len()) as u64;
                 }
             }
         }
     }
 
-    /// The shards whose copy in use is damaged.
+    /// Returns the shards whose current copy is damaged.
     pub(crate) fn damaged(&self) -> Vec<ShardId> {
-        self.known().damaged.iter().copied().collect()
+        self.catalog().damaged.iter().copied().collect()
     }
 
-    /// Takes note of a copy that is not in use, so that its generation is not given again.
-    pub(crate) fn note(&self, copy: Copy) {
-        self.known().note(copy);
+    /// Records an unused copy, so that its generation is not assigned again.
+    pub(crate) fn record_generation(&self, copy: StateCopy) {
+        self.catalog().record_generation(copy);
     }
 
-    /// The copy in use, and how far it follows the log.
-    pub(crate) fn current(&self, shard: ShardId) -> Current {
-        self.known().current(shard)
+    /// Returns the current copy and its applied position.
+    pub(crate) fn current(&self, shard: ShardId) -> CurrentCopy {
+        self.catalog().current(shard)
     }
 
-    /// Writes what some entries leave behind, in one step; says whether the copy is still in use.
-    pub(crate) fn store(&self, copy: Copy, fold: Fold) -> Result<bool, StateError> {
-        self.make_room_to_free()?;
+    /// Writes the effect of a run of entries in one batch. Returns whether the copy is still current.
+    pub(crate) fn store(&self, copy: StateCopy, fold: Fold) -> Result<bool, StateError> {
+        self.reserve_space_for_cleanup()?;
         let Fold { meta: newest, mut requests, values, replies, .. } = fold;
         let mut batch = Batch::default();
         for (key, value) in values {
@@ -253,64 +256,63 @@ impl StateDb {
                 None => batch.remove(copy.state(&key)),
             }
         }
-        for (place, page) in self.pages(copy, replies)? {
-            batch.put(copy.replies_at(place), meta::encode_page(&page));
+        for (slot, page) in self.pages(copy, replies)? {
+            batch.put(copy.replies_at(slot), meta::encode_page(&page));
         }
         requests.shrink_to_bytes(REQUESTS_STORED_BYTES_MAX);
         batch.put(copy.requests(), meta::encode_requests(newest.applied.position, &requests));
         self.apply_with_meta(copy, &newest, batch)?;
-        let mut known = self.known();
-        if known.current(copy.shard).copy != copy {
+        let mut catalog = self.catalog();
+        if catalog.current(copy.shard).copy != copy {
             return Ok(false);
         }
-        known.current.insert(copy.shard, Current { copy, meta: newest });
+        catalog.current.insert(copy.shard, CurrentCopy { copy, meta: newest });
         Ok(true)
     }
 
-    /// A value by its [`keys::state_key`].
-    pub(crate) fn get(&self, copy: Copy, state_key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        self.noticing(self.table.get(&copy.state(state_key)))
+    /// Returns a value by its [`keys::state_key`].
+    pub(crate) fn get(&self, copy: StateCopy, state_key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        self.check_damage(self.table.get(&copy.state(state_key)))
     }
 
-    /// The length of a value.
-    pub(crate) fn value_bytes(&self, copy: Copy, state_key: &[u8]) -> Result<Option<usize>, StateError> {
-        self.noticing(self.table.value_bytes(&copy.state(state_key)))
+    /// Returns the length of a value.
+    pub(crate) fn value_bytes(&self, copy: StateCopy, state_key: &[u8]) -> Result<Option<usize>, StateError> {
+        self.check_damage(self.table.value_bytes(&copy.state(state_key)))
     }
 
-    /// At most `rows` values from one [`keys::state_key`] to before another, in order.
+    /// Returns at most `rows` values whose [`keys::state_key`] is in `start..end`, in order.
     pub(crate) fn page(
         &self,
-        copy: Copy,
+        copy: StateCopy,
         (start, end): (&Bytes, &Bytes),
         rows: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let found = self.noticing(self.table.scan(&copy.state(start)..&copy.state(end), rows))?;
-        Ok(found.into_iter().map(|(key, value)| (key.slice(STATE_KEY_AT..), value)).collect())
+        let found = self.check_damage(self.table.scan(&copy.state(start)..&copy.state(end), rows))?;
+        Ok(found.into_iter().map(|(key, value)| (key.slice(STATE_KEY_OFFSET..), value)).collect())
     }
 
-    /// The requests that somebody may ask for, as of the last entry that the state holds, or a later one.
-    pub(crate) fn requests(&self, current: &Current) -> Result<RequestMemory, StateError> {
+    /// Returns the requests that may still be retried, as of the last applied entry or later.
+    pub(crate) fn requests(&self, current: &CurrentCopy) -> Result<RequestHistory, StateError> {
         let copy = current.copy;
-        let stored = match self.noticing(self.table.get(&copy.requests()))? {
+        let stored = match self.check_damage(self.table.get(&copy.requests()))? {
             Some(bytes) => meta::decode_requests(&bytes)
                 .ok_or(StateError::Unreadable { what: "idempotency record", shard: copy.shard })?,
             None => Default::default(),
         };
         let (upto, mut requests) = stored;
         if upto < current.meta.applied.position {
-            // A build of the formats of level 2 has brought the state further, and knows the newest replies
-            // alone.
-            for KeptReply { request, position, .. } in self.replies(copy)? {
-                requests.take_down(RequestId(request), position, |_| ());
+            // A level 2 build has advanced the state, and recorded only the newest replies.
+            for StoredReply { request, position, .. } in self.replies(copy)? {
+                requests.record(RequestId(request), position, |_| ());
             }
         }
         Ok(requests)
     }
 
-    /// All replies that are kept.
-    pub(crate) fn replies(&self, copy: Copy) -> Result<Vec<KeptReply>, StateError> {
+    /// Returns all stored replies.
+    pub(crate) fn replies(&self, copy: StateCopy) -> Result<Vec<StoredReply>, StateError> {
         let range = copy.replies();
-        let rows = self.noticing(self.table.scan(&range.start..&range.end, usize::from(u8::MAX) + 1))?;
+        let rows = self.check_damage(self.table.scan(&range.start..&range.end, usize::from(u8::MAX) + 1))?;
         let mut replies = Vec::new();
         for (_, bytes) in &rows {
             replies.append(&mut read_page(copy, bytes)?);
@@ -318,37 +320,38 @@ impl StateDb {
         Ok(replies)
     }
 
-    /// The replies at a place.
-    fn page_at(&self, copy: Copy, place: u8) -> Result<Vec<KeptReply>, StateError> {
-        match self.noticing(self.table.get(&copy.replies_at(place)))? {
+    /// Returns the replies in a page slot.
+    fn page_at(&self, copy: StateCopy, slot: u8) -> Result<Vec<StoredReply>, StateError> {
+        match self.check_damage(self.table.get(&copy.replies_at(slot)))? {
             Some(bytes) => read_page(copy, &bytes),
             None => Ok(Vec::new()),
         }
     }
 
-    /// The pages with these replies in them, by their places; of a page that was begun before, what is in it stays.
+    /// Groups replies into pages by slot. A partly filled page keeps its existing replies.
     fn pages(
         &self,
-        copy: Copy,
-        replies: BTreeMap<u64, KeptReply>,
-    ) -> Result<BTreeMap<u8, Vec<KeptReply>>, StateError> {
-        let mut pages: BTreeMap<u8, Vec<KeptReply>> = BTreeMap::new();
+        copy: StateCopy,
+        replies: BTreeMap<u64, StoredReply>,
+    ) -> Result<BTreeMap<u8, Vec<StoredReply>>, StateError> {
+        let mut pages: BTreeMap<u8, Vec<StoredReply>> = BTreeMap::new();
         if let Some(first) = replies.keys().next().copied() {
             let page = meta::page(first);
-            let mut begun = self.page_at(copy, meta::place(page))?;
-            begun.retain(|kept| meta::page(kept.ordinal) == page && kept.ordinal < first);
-            pages.insert(meta::place(page), begun);
+            let mut partial = self.page_at(copy, meta::slot(page))?;
+            partial.retain(|stored| meta::page(stored.ordinal) == page && stored.ordinal < first);
+            pages.insert(meta::slot(page), partial);
         }
-        for (ordinal, kept) in replies {
-            pages.entry(meta::place(meta::page(ordinal))).or_default().push(kept);
+        for (ordinal, stored) in replies {
+            pages.entry(meta::slot(meta::page(ordinal))).or_default().push(stored);
         }
         Ok(pages)
     }
 
-    /// At most `rows` rows of a copy from `start` on, in order, by what follows shard and generation in their keys.
+    /// Returns at most `rows` rows of a copy from `start`, in order. Keys exclude the shard and generation
+    /// prefix.
     pub(crate) fn rows(
         &self,
-        copy: Copy,
+        copy: StateCopy,
         start: &[u8],
         rows: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
@@ -357,21 +360,25 @@ impl StateDb {
             Some(end) => self.table.scan(&start..&end, rows),
             None => self.table.scan_from(&start, rows),
         };
-        let found = self.noticing(found)?;
+        let found = self.check_damage(found)?;
         Ok(found.into_iter().filter_map(|(key, value)| Some((keys::split(&key)?.1, value))).collect())
     }
 
-    /// A copy for a snapshot that begins to arrive.
-    pub(crate) fn side_copy(&self, shard: ShardId) -> Copy {
-        let mut known = self.known();
-        let copy = Copy { shard, generation: known.newest_generation(shard) + 1 };
-        known.note(copy);
+    /// Allocates a new copy for an incoming snapshot.
+    pub(crate) fn allocate_copy(&self, shard: ShardId) -> StateCopy {
+        let mut catalog = self.catalog();
+        let copy = StateCopy { shard, generation: catalog.newest_generation(shard) + 1 };
+        catalog.record_generation(copy);
         copy
     }
 
-    /// Puts rows of a snapshot into its copy.
-    pub(crate) fn take_in(&self, copy: Copy, rows: Vec<(Bytes, Bytes)>) -> Result<(), StateError> {
-        self.make_room()?;
+    /// Writes the rows of a snapshot to its copy.
+    pub(crate) fn write_snapshot_rows(
+        &self,
+        copy: StateCopy,
+        rows: Vec<(Bytes, Bytes)>,
+    ) -> Result<(), StateError> {
+        self.reserve_space()?;
         let mut batch = Batch::default();
         for (key, value) in rows {
             batch.put(copy.row(&key), value);
@@ -379,64 +386,61 @@ impl StateDb {
         Ok(self.table.apply(batch)?)
     }
 
-    /// Ends a snapshot: it is whole, and durable once this returns, with the new count of checkpoints. Blocks on the disk.
-    pub(crate) fn arrived(&self, copy: Copy, meta: ShardMeta) -> Result<u64, StateError> {
-        self.make_room()?;
+    /// Durably completes a snapshot, and returns the new checkpoint count. Blocks on disk I/O.
+    pub(crate) fn finish_snapshot(&self, copy: StateCopy, meta: ShardMeta) -> Result<u64, StateError> {
+        self.reserve_space()?;
         self.apply_with_meta(copy, &meta, Batch::default())?;
         let checkpoints = self.checkpoint()?;
-        self.known().arrived.insert(copy, meta);
+        self.catalog().received.insert(copy, meta);
         Ok(checkpoints)
     }
 
-    /// Puts a snapshot into use: what is to be written of it, and the copy that is to go.
-    ///
-    /// # Errors
-    ///
-    /// There is no such snapshot.
-    pub(crate) fn install(&self, copy: Copy) -> Result<(Generation, Copy), StateError> {
-        let mut known = self.known();
+    /// Makes a received snapshot current. Returns the generation to log and the old copy to delete. Fails if
+    /// there is no such snapshot.
+    pub(crate) fn install(&self, copy: StateCopy) -> Result<(Generation, StateCopy), StateError> {
+        let mut catalog = self.catalog();
         let no_snapshot = StateError::NoSnapshot { shard: copy.shard, generation: copy.generation };
-        let meta = known.arrived.remove(&copy).ok_or(no_snapshot)?;
+        let meta = catalog.received.remove(&copy).ok_or(no_snapshot)?;
         let generation = Generation { number: copy.generation, base: meta.applied };
-        Ok((generation, known.replace(copy, meta)))
+        Ok((generation, catalog.replace(copy, meta)))
     }
 
-    /// Ends the use of a shard's state: what is to be written of that, and the copy that is to go.
-    pub(crate) fn give_up(&self, shard: ShardId) -> (Generation, Copy) {
-        let copy = self.side_copy(shard);
-        let mut known = self.known();
+    /// Replaces a shard's state with an empty copy. Returns the generation to log and the old copy to delete.
+    pub(crate) fn reset(&self, shard: ShardId) -> (Generation, StateCopy) {
+        let copy = self.allocate_copy(shard);
+        let mut catalog = self.catalog();
         let generation = Generation { number: copy.generation, ..Generation::default() };
-        (generation, known.replace(copy, ShardMeta::default()))
+        (generation, catalog.replace(copy, ShardMeta::default()))
     }
 
-    /// Forgets a snapshot that is not to be used; its rows are still to be deleted.
-    pub(crate) fn forget(&self, copy: Copy) {
-        self.known().arrived.remove(&copy);
+    /// Forgets an unused snapshot. Its rows must be deleted separately.
+    pub(crate) fn forget_snapshot(&self, copy: StateCopy) {
+        self.catalog().received.remove(&copy);
     }
 
-    /// Deletes some rows of a copy that is not in use; says whether none is left.
-    pub(crate) fn delete_some(&self, copy: Copy) -> Result<bool, StateError> {
-        self.make_room_to_free()?;
+    /// Deletes some rows of an unused copy. Returns true once none remain.
+    pub(crate) fn delete_some(&self, copy: StateCopy) -> Result<bool, StateError> {
+        self.reserve_space_for_cleanup()?;
         let start = copy.row(&[]);
         let rows = self.table.keys(&start..&copy.row(&[u8::MAX]), DELETE_ROWS_MAX)?;
         let done = rows.len() < DELETE_ROWS_MAX;
         let mut batch = Batch::default();
         rows.into_iter().for_each(|key| batch.remove(key));
         if done {
-            batch.end(start);
+            batch.mark_group_empty(start);
         }
         self.table.apply(batch)?;
         Ok(done)
     }
 }
 
-fn read_page(copy: Copy, bytes: &Bytes) -> Result<Vec<KeptReply>, StateError> {
+fn read_page(copy: StateCopy, bytes: &Bytes) -> Result<Vec<StoredReply>, StateError> {
     meta::decode_page(bytes).ok_or(StateError::Unreadable { what: "stored replies", shard: copy.shard })
 }
 
-impl Known {
-    fn current(&self, shard: ShardId) -> Current {
-        let empty = || Current { copy: Copy { shard, generation: 0 }, meta: ShardMeta::default() };
+impl Catalog {
+    fn current(&self, shard: ShardId) -> CurrentCopy {
+        let empty = || CurrentCopy { copy: StateCopy { shard, generation: 0 }, meta: ShardMeta::default() };
         self.current.get(&shard).cloned().unwrap_or_else(empty)
     }
 
@@ -444,15 +448,15 @@ impl Known {
         self.newest.get(&shard).copied().unwrap_or(0)
     }
 
-    fn note(&mut self, copy: Copy) {
+    fn record_generation(&mut self, copy: StateCopy) {
         let newest = self.newest.entry(copy.shard).or_default();
         *newest = copy.generation.max(*newest);
     }
 
-    fn replace(&mut self, copy: Copy, meta: ShardMeta) -> Copy {
+    fn replace(&mut self, copy: StateCopy, meta: ShardMeta) -> StateCopy {
         self.damaged.remove(&copy.shard);
         let old = self.current(copy.shard).copy;
-        self.current.insert(copy.shard, Current { copy, meta });
+        self.current.insert(copy.shard, CurrentCopy { copy, meta });
         old
     }
 }

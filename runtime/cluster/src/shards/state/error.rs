@@ -1,4 +1,4 @@
-//! Why a state cannot be read or written.
+//! Errors reading or writing shard state.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,102 +9,80 @@ use shardloom_store::{DataDirError, DbError, EXIT_DAMAGED, WalError};
 
 use crate::shards::log_entries::ShardLogError;
 
-/// Why a shard's state cannot be read.
+/// An error reading a shard's state.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    /// The shard is not served any more under the epoch: what was read may rest on writes that never were.
+    /// The shard is no longer served in this epoch, so the data read may depend on writes that never
+    /// committed.
     #[error("this node no longer serves the shard in this epoch")]
     NotServed,
-    /// The database fails.
     #[error(transparent)]
     Db(#[from] DbError),
-    /// What was read from the database is damaged.
+    /// A read detected damage in the database.
     #[error("replica state on this disk is damaged and will be rebuilt when the node restarts")]
     Broken,
-    /// The database is gone.
+    /// The database is missing.
     #[error("{} is missing, and no other node has a copy of its data: put it back", path.display())]
-    Missing {
-        /// Where it was.
-        path: PathBuf,
-    },
-    /// The write-ahead log ends before the state.
+    Missing { path: PathBuf },
+    /// The write-ahead log ends before the state's applied position.
     #[error(
         "this node's write-ahead log is missing entries that were already applied to shard {shard}, and no \
          other node has them; nothing was changed. If parts of the data directory were replaced, put the \
          originals back. Otherwise, restore a backup into a new cluster"
     )]
     LogLost {
-        /// One whose log is too short.
+        /// A shard whose log is too short.
         shard: ShardId,
     },
-    /// A record beside the values is not in a format that this build reads.
+    /// A metadata record has a format that this build cannot read.
     #[error("cannot read the {what} of shard {shard}")]
     Unreadable {
-        /// Which record.
+        /// The kind of record.
         what: &'static str,
-        /// Whose.
         shard: ShardId,
     },
-    /// The log fails.
     #[error(transparent)]
     Log(#[from] ShardLogError),
-    /// The write-ahead log fails.
     #[error(transparent)]
     Wal(#[from] WalError),
-    /// An entry of the log is no batch.
+    /// A log entry is not a valid batch.
     #[error("cannot apply log entry {position} of shard {shard}")]
-    Entry {
-        /// Whose.
-        shard: ShardId,
-        /// Where it stands.
-        position: Position,
-        /// What is wrong with it.
-        source: BatchError,
-    },
-    /// The log does not hold what the state lacks.
+    Entry { shard: ShardId, position: Position, source: BatchError },
+    /// The log lacks an entry that the state has not applied.
     #[error("the log of shard {shard} is missing entry {position}, which has not been applied to its state")]
     Gap {
-        /// Whose.
         shard: ShardId,
-        /// The first that is missing.
+        /// The first missing position.
         position: Position,
     },
-    /// A snapshot that was never taken in is to be installed.
+    /// The snapshot to install was never received.
     #[error("no snapshot of shard {shard} was received for generation {generation}")]
-    NoSnapshot {
-        /// Whose.
-        shard: ShardId,
-        /// Its generation.
-        generation: u32,
-    },
-    /// The data directory cannot be used.
+    NoSnapshot { shard: ShardId, generation: u32 },
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// No random numbers.
     #[error("cannot generate random numbers: {0}")]
     Random(String),
-    /// A batch stands elsewhere in the log than the state says.
+    /// The log and the state disagree on a batch's position.
     #[error("a batch of shard {shard} is at position {found} in the log, but at {expected} in the state")]
     Diverged {
-        /// Whose.
         shard: ShardId,
-        /// By the state.
+        /// The position according to the state.
         expected: Position,
-        /// By the log.
+        /// The position according to the log.
         found: Position,
     },
 }
 
 impl StateError {
-    /// Whether the same may succeed later: there was too little room, and nothing was begun. What failed on the disk itself is never tried again: nobody
-    /// knows what is on it.
+    /// Returns whether the operation may be retried, because it failed for lack of space before it started.
+    /// I/O errors are never retried, because the disk's contents are then unknown.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, StateError::Db(error) if error.is_no_room())
+        matches!(self, StateError::Db(error) if error.is_no_space())
     }
 }
 
 impl StateError {
-    /// The code that the process is to end with where it cannot go on.
+    /// Returns the process exit code if this error is fatal.
     pub fn exit_code(&self) -> u8 {
         match self {
             StateError::Wal(error) => error.exit_code(),
@@ -114,35 +92,32 @@ impl StateError {
     }
 }
 
-/// Why a batch was not written. Nothing of it happened.
+/// An error writing a batch. The batch had no effect.
 #[derive(Debug, thiserror::Error)]
-pub enum NotWritten {
-    /// The shard is not served any more under the epoch.
+pub enum BatchWriteError {
+    /// The shard is no longer served in this epoch.
     #[error("this node no longer serves the shard in this epoch")]
     NotServed,
-    /// Something else was written since.
+    /// A concurrent write conflicts with the batch.
     #[error("conflict with a concurrent write")]
-    Overtaken,
-    /// Something is too large.
+    Conflict,
     #[error("{what} of {bytes} bytes is over the limit of {bytes_max}")]
     TooLarge {
-        /// What.
+        /// The kind of item that is too large.
         what: &'static str,
-        /// Its size.
         bytes: usize,
-        /// The limit.
         bytes_max: usize,
     },
-    /// The disk is full, or nearly.
+    /// The disk is full or nearly full.
     #[error("this node's disk is full")]
     DiskFull {
-        /// For how long.
+        /// How long the disk has been full.
         full_for: Duration,
     },
     /// Too many earlier writes are not in the database yet.
     #[error("the shard owner's database cannot keep up with writes (`limits.unflushed_bytes_max`)")]
     Backlog,
-    /// What was there before cannot be read.
+    /// The existing state cannot be read.
     #[error(transparent)]
     State(#[from] StateError),
 }

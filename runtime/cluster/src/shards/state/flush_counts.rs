@@ -1,20 +1,20 @@
-//! What flushing has done so far, for metrics.
+//! Flush metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Figures for metrics, since the node has started.
+/// Flush statistics since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FlushFigures {
-    /// Rounds: one checkpoint of the database each.
+pub struct FlushStats {
+    /// The number of rounds. Each is one database checkpoint.
     pub rounds: u64,
-    /// Shards whose state was brought up to its log, once for each round that it was in.
+    /// The number of shards flushed, summed over all rounds.
     pub shards: u64,
-    /// Microseconds that the rounds took.
+    /// The total duration of the rounds, in microseconds.
     pub micros: u64,
 }
 
-/// Counts rounds; cheap enough to be asked at any time.
+/// Flush counters that are cheap to read at any time.
 #[derive(Debug, Default)]
 pub(crate) struct FlushCounts {
     rounds: AtomicU64,
@@ -23,16 +23,15 @@ pub(crate) struct FlushCounts {
 }
 
 impl FlushCounts {
-    /// One more round.
-    pub(crate) fn add(&self, shards: usize, took: Duration) {
+    /// Records one round.
+    pub(crate) fn add(&self, shards: usize, elapsed: Duration) {
         self.rounds.fetch_add(1, Ordering::Relaxed);
         self.shards.fetch_add(shards as u64, Ordering::Relaxed);
-        self.micros.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
+        self.micros.fetch_add(elapsed.as_micros() as u64, Ordering::Relaxed);
     }
 
-    /// All rounds so far.
-    pub(crate) fn figures(&self) -> FlushFigures {
+    pub(crate) fn stats(&self) -> FlushStats {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        FlushFigures { rounds: read(&self.rounds), shards: read(&self.shards), micros: read(&self.micros) }
+        FlushStats { rounds: read(&self.rounds), shards: read(&self.shards), micros: read(&self.micros) }
     }
 }

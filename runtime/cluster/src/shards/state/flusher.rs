@@ -1,7 +1,7 @@
-//! Lets the database follow the logs: one round at a time, one checkpoint for all shards of a round.
+//! Applies the logs to the database, one round at a time, with one checkpoint for all shards in a round.
 //!
-//! Followers keep nothing in memory: what is committed is read from their logs when it is flushed. What a round has made durable the logs may
-//! give up, but for some tail; the shell is told so.
+//! Followers keep nothing in memory, so a flush reads committed entries from the logs. Once a round is
+//! durable, the shell is notified that the logs can purge its entries, except for a short tail.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use shardloom_sharding::ids::{NodeId, Position, ShardId, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
-use shardloom_sharding::protocol::node::{Beyond, Transfer};
+use shardloom_sharding::protocol::node::{RetentionCutoff, SnapshotTransfer};
 use shardloom_sharding::protocol::record::SnapshotId;
 use shardloom_store::{LogId, Record, Wal};
 use tokio::sync::mpsc;
@@ -18,86 +18,80 @@ use tokio::sync::mpsc;
 use super::db::StateDb;
 use super::error::StateError;
 use super::fold::Fold;
-use super::keys::Copy;
+use super::keys::StateCopy;
 use super::limits::{
-    COPY_LOG_DISK_PART, FLUSH_PAUSE, FLUSH_RETRY, FOLD_BYTES_MAX, FULL_ROUND_SHARDS, KEPT_BYTES, KEPT_ENTRIES,
+    COPY_LOG_DISK_DIVISOR, FLUSH_PAUSE, FLUSH_RETRY, FOLD_BYTES_MAX, FULL_ROUND_SHARDS, RETAINED_BYTES,
+    RETAINED_ENTRIES,
 };
-use super::states::States;
-use super::unflushed::{Due, Unflushed};
+use super::states::ServedStates;
+use super::unflushed::{FlushAction, Unflushed};
 use crate::blocking::blocking;
-use crate::shards::log_entries::{LogReader, LoggedEntry};
+use crate::shards::log_entries::{LoggedEntry, ShardLogReader};
 use crate::slots;
 
-/// What the state tells the protocol's shell.
+/// An event from the state layer to the protocol shell.
 #[derive(Debug)]
-pub(crate) enum StateNews {
-    /// These copies are durable, so that their logs may give up entries.
-    Compact(Vec<Spare>),
-    /// A snapshot is whole and durable in a copy of its own.
+pub(crate) enum StateEvent {
+    /// These copies are durable, so their logs can purge entries.
+    Compact(Vec<Compaction>),
+    /// A received snapshot is complete and durable in its own copy.
     Arrived {
-        /// Who sent it.
         from: NodeId,
         /// The shard, and the epoch under which it was sent.
         at: ShardEpoch,
-        /// The last entry that it holds.
+        /// The last entry in the snapshot.
         base: Tail,
-        /// Its name.
         snapshot: SnapshotId,
     },
-    /// A snapshot is on its way.
+    /// Progress of an outgoing snapshot.
     Sent {
-        /// Who is sent it.
         to: NodeId,
         /// The shard, and the epoch under which it is sent.
         at: ShardEpoch,
-        /// How far it is.
-        transfer: Transfer,
+        transfer: SnapshotTransfer,
     },
 }
 
-/// What a log may give up.
+/// The entries that a log may purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Spare {
-    /// The copy that has these entries.
-    pub(crate) copy: Copy,
-    /// The last that may go.
+pub(crate) struct Compaction {
+    /// The copy that contains these entries.
+    pub(crate) copy: StateCopy,
+    /// The last entry that may be purged.
     pub(crate) upto: Position,
-    /// What goes even if a replica lacks it.
-    pub(crate) beyond: Beyond,
+    /// The entries to purge even if a replica lacks them.
+    pub(crate) beyond: RetentionCutoff,
 }
 
-/// How long the flusher sleeps when nothing is behind.
-const IDLE: Duration = Duration::from_secs(3600);
+/// How long the flusher sleeps when there is nothing to flush.
+const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 
-/// Lets the database follow the logs.
+/// Applies the logs to the database.
 #[derive(Debug)]
 pub(crate) struct Flusher {
     pub(crate) db: Arc<StateDb>,
     pub(crate) wal: Wal,
-    pub(crate) states: Arc<States>,
+    pub(crate) states: Arc<ServedStates>,
     pub(crate) unflushed: Arc<Unflushed>,
-    pub(crate) news: mpsc::Sender<StateNews>,
+    pub(crate) events: mpsc::Sender<StateEvent>,
 }
 
-/// A shard after its flush.
+/// The result of flushing one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Flushed {
-    pub(super) copy: Copy,
+pub(super) struct FlushResult {
+    pub(super) copy: StateCopy,
     pub(super) upto: Position,
-    /// The log may give up entries up to here.
-    pub(super) spare: Position,
+    /// The log may purge entries up to this position.
+    pub(super) purgeable: Position,
 }
 
 impl Flusher {
-    /// Flushes until the node ends.
-    ///
-    /// # Errors
-    ///
-    /// The database is damaged, or the log: the process must end.
+    /// Flushes until the node stops. Fails if the database or the log is damaged, and the process must then
+    /// exit.
     ///
     /// # Cancel safety
     ///
-    /// Dropped, a round that is under way still ends; nobody is told.
+    /// If cancelled, a round in progress still completes, but is not reported.
     pub(crate) async fn run(self) -> Result<(), StateError> {
         tokio::select! {
             failed = self.work() => failed,
@@ -107,33 +101,34 @@ impl Flusher {
 
     async fn work(&self) -> Result<(), StateError> {
         loop {
-            match self.unflushed.due(Instant::now()) {
-                Due::Flush(mut round) => {
+            match self.unflushed.next_action(Instant::now()) {
+                FlushAction::Flush(mut round) => {
                     while !round.is_empty() {
                         let part = self.next_part(&mut round);
                         self.flush(part, &mut round).await?;
                         tokio::time::sleep(FLUSH_PAUSE).await;
                     }
                 }
-                Due::Delete(copies) => self.delete(copies).await?,
-                Due::Nothing(until) => {
+                FlushAction::Delete(copies) => self.delete(copies).await?,
+                FlushAction::Wait(until) => {
                     let db = self.db.clone();
-                    blocking(move || db.tidy()).await?;
-                    let until = until.unwrap_or_else(|| Instant::now() + IDLE);
-                    // Either way it looks again.
+                    blocking(move || db.reclaim_space()).await?;
+                    let until = until.unwrap_or_else(|| Instant::now() + IDLE_SLEEP);
+                    // Check again after either a wakeup or a timeout.
                     let _ = tokio::time::timeout_at(until.into(), self.unflushed.woken()).await;
                 }
             }
         }
     }
 
-    /// Takes what is to be flushed next out of a round: all of it, unless the disk is full. Then it is what
-    /// lies in the oldest segment of the log, so that the segment can go before the next takes room.
+    /// Takes the next part to flush out of `round`. This is the whole round unless the disk is full. On a
+    /// full disk it is the entries in the oldest log segment, so that the segment can be freed before the
+    /// next part needs space.
     fn next_part(&self, round: &mut Vec<(ShardId, Position)>) -> Vec<(ShardId, Position)> {
         if !self.db.space().is_full() {
             return std::mem::take(round);
         }
-        let oldest = self.wal.oldest().into_iter();
+        let oldest = self.wal.logs_in_oldest_segment().into_iter();
         let oldest: BTreeMap<ShardId, Position> =
             oldest.filter_map(|(log, last)| Some((log.as_shard()?, Position(last)))).collect();
         let mut part = Vec::new();
@@ -150,72 +145,74 @@ impl Flusher {
         part
     }
 
-    /// Flushes a part of a round; what is `left` of it is put off with this part where there is no room.
+    /// Flushes one part of a round. If there is no space, both this part and `remaining` are postponed.
     async fn flush(
         &self,
         part: Vec<(ShardId, Position)>,
-        left: &mut Vec<(ShardId, Position)>,
+        remaining: &mut Vec<(ShardId, Position)>,
     ) -> Result<(), StateError> {
-        let (db, log, shards) = (self.db.clone(), LogReader::new(self.wal.clone()), part.clone());
+        let (db, log, shards) = (self.db.clone(), ShardLogReader::new(self.wal.clone()), part.clone());
         let (unflushed, started) = (self.unflushed.clone(), Instant::now());
         let done = blocking(move || flush_round(&db, &log, &unflushed, &shards)).await;
-        if left.is_empty() || done.is_err() {
-            self.unflushed.flushed();
+        if remaining.is_empty() || done.is_err() {
+            self.unflushed.finish_round();
         }
         let (flushed, checkpoints) = match done {
             Ok(done) => done,
             Err(error) if error.is_retryable() => {
                 tracing::warn!(%error, "cannot flush state, so its writes remain in the log; retrying");
-                let all = part.into_iter().chain(left.drain(..));
+                let all = part.into_iter().chain(remaining.drain(..));
                 let same = all.filter(|(shard, _)| !self.unflushed.was_replaced(*shard));
-                same.for_each(|(shard, upto)| self.unflushed.applied(shard, upto));
+                same.for_each(|(shard, upto)| self.unflushed.record_applied(shard, upto));
                 tokio::time::sleep(FLUSH_RETRY).await;
                 return Ok(());
             }
             Err(error) => return Err(error),
         };
-        let took = started.elapsed();
-        // Before the logs give anything up: the database must never be older than what it was trusted with.
+        let elapsed = started.elapsed();
+        // Record the checkpoint count before the logs purge anything, because the database must never be
+        // older than the log assumes.
         let count = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
         let counted =
             self.wal.submit(vec![Record::Set { slot: slots::STATE_CHECKPOINTS, value: count }]).await?;
-        // Whoever reads of a flush may count on it, whatever happens to the node then.
+        // A reported flush must survive a crash.
         counted.durable().await?;
-        self.states.flushes().add(flushed.len(), took);
-        for Flushed { copy, upto, .. } in &flushed {
-            self.states.flushed(*copy, *upto);
+        self.states.flushes().add(flushed.len(), elapsed);
+        for FlushResult { copy, upto, .. } in &flushed {
+            self.states.record_flushed(*copy, *upto);
         }
-        let spare = flushed.iter().map(|flushed| self.spare(flushed));
-        let spare = spare.filter(|spare| spare.upto > Position(0)).collect();
-        // The shell is gone only when the node is ending.
-        let _ = self.news.send(StateNews::Compact(spare)).await;
+        let compactions = flushed.iter().map(|flushed| self.compaction_for(flushed));
+        let compactions = compactions.filter(|compactions| compactions.upto > Position(0)).collect();
+        // The shell is gone only when the node is shutting down.
+        let _ = self.events.send(StateEvent::Compact(compactions)).await;
         Ok(())
     }
 
-    fn spare(&self, flushed: &Flushed) -> Spare {
-        let Flushed { copy, upto, spare } = *flushed;
+    fn compaction_for(&self, flushed: &FlushResult) -> Compaction {
+        let FlushResult { copy, upto, purgeable: compactions } = *flushed;
         let log = LogId::shard(copy.shard);
-        // Where enough is not flushed yet, that is what stays.
-        let more = self.wal.last_index(log).unwrap_or(0).saturating_sub(upto.0);
-        let upto = if more >= KEPT_ENTRIES as u64 { upto } else { spare };
+        // If enough entries are still unflushed, they are the retained tail.
+        let unflushed_entries = self.wal.last_index(log).unwrap_or(0).saturating_sub(upto.0);
+        let upto = if unflushed_entries >= RETAINED_ENTRIES as u64 { upto } else { compactions };
         let state: u64 = self.db.current(copy.shard).meta.bytes.values().sum();
         let options = self.unflushed.options();
-        let kept = state.max(options.log_kept_bytes);
-        let room = self.db.space().report().free_bytes / COPY_LOG_DISK_PART;
-        let kept_for_copy = kept.max(options.log_kept_for_copy_bytes.min(room));
-        let [behind, copied] =
-            [kept, kept_for_copy].map(|bytes| Position(self.wal.beyond(log, bytes)).min(upto));
-        Spare { copy, upto, beyond: Beyond { behind, copied } }
+        let retained = state.max(options.log_retained_bytes);
+        let disk_budget = self.db.space().report().free_bytes / COPY_LOG_DISK_DIVISOR;
+        let retained_for_copy = retained.max(options.log_retained_for_copy_bytes.min(disk_budget));
+        let [behind, copied] = [retained, retained_for_copy]
+            .map(|bytes| Position(self.wal.purge_index_to_fit(log, bytes)).min(upto));
+        Compaction { copy, upto, beyond: RetentionCutoff { lagging: behind, snapshot: copied } }
     }
 
-    async fn delete(&self, copies: Vec<Copy>) -> Result<(), StateError> {
-        // What puts another copy into use is in the log by now: once it is durable, nobody looks for these any more.
+    async fn delete(&self, copies: Vec<StateCopy>) -> Result<(), StateError> {
+        // The records that make other copies current are already in the log. Once they are durable, these
+        // copies are unreferenced.
         self.wal.submit(Vec::new()).await?.durable().await?;
         for copy in copies {
             let db = self.db.clone();
             match blocking(move || db.delete_some(copy)).await {
-                Ok(true) => self.unflushed.deleted(copy),
-                // The rest follows when flushes have had their turn.
+                Ok(true) => self.unflushed.record_deleted(copy),
+                // Delete the rest after pending flushes have run.
                 Ok(false) => {}
                 Err(error) if error.is_retryable() => {
                     tracing::warn!(%error, "cannot delete old state; retrying");
@@ -230,10 +227,10 @@ impl Flusher {
 
 pub(super) fn flush_round(
     db: &StateDb,
-    log: &LogReader,
+    log: &ShardLogReader,
     unflushed: &Unflushed,
     round: &[(ShardId, Position)],
-) -> Result<(Vec<Flushed>, u64), StateError> {
+) -> Result<(Vec<FlushResult>, u64), StateError> {
     let started = Instant::now();
     let mut flushed = Vec::with_capacity(round.len());
     for (shard, upto) in round {
@@ -244,27 +241,28 @@ pub(super) fn flush_round(
     Ok((flushed, checkpoints))
 }
 
-/// Lets one shard's state follow its log; nothing, if it was replaced meanwhile.
+/// Applies one shard's log to its state. Returns `None` if the state is damaged or was replaced in the
+/// meantime.
 pub(super) fn flush_shard(
     db: &StateDb,
-    log: &LogReader,
+    log: &ShardLogReader,
     unflushed: &Unflushed,
     (shard, upto): (ShardId, Position),
-) -> Result<Option<Flushed>, StateError> {
-    let mut kept = Kept::default();
+) -> Result<Option<FlushResult>, StateError> {
+    let mut stored = RetainedTail::default();
     loop {
         let current = db.current(shard);
         if db.is_damaged(shard) {
             return Ok(None);
         }
-        // After it was looked up: that it is new was said before it was there.
+        // Check after the lookup, because a replacement is announced before the new copy becomes current.
         if unflushed.was_replaced(shard) {
             return Ok(None);
         }
         let applied = current.meta.applied.position;
         if applied >= upto {
-            let spare = Position(applied.0.saturating_sub(kept.entries()));
-            return Ok(Some(Flushed { copy: current.copy, upto: applied, spare }));
+            let compactions = Position(applied.0.saturating_sub(stored.entries()));
+            return Ok(Some(FlushResult { copy: current.copy, upto: applied, purgeable: compactions }));
         }
         let entries = log.read(shard, applied.next(), upto, FOLD_BYTES_MAX)?;
         if entries.first().is_none_or(|entry| entry.at.position != applied.next()) {
@@ -274,30 +272,30 @@ pub(super) fn flush_shard(
             return Err(StateError::Gap { shard, position: applied.next() });
         }
         let requests = db.requests(&current)?;
-        let mut fold = Fold::after(shard, current.meta, requests);
+        let mut fold = Fold::new(shard, current.meta, requests);
         let bytes =
             entries.iter().filter_map(|entry| entry.batch.as_ref()).map(|batch| batch.len() as u64).sum();
         for entry in entries {
-            kept.take(&entry);
-            fold.take(entry)?;
+            stored.push(&entry);
+            fold.apply(entry)?;
         }
         if !db.store(current.copy, fold)? {
             return Ok(None);
         }
-        unflushed.stored(shard, bytes);
+        unflushed.record_stored(shard, bytes);
     }
 }
 
-/// How many of the last entries stay in the log.
+/// Computes how many of the last entries stay in the log.
 #[derive(Debug, Default)]
-struct Kept {
+struct RetainedTail {
     bytes: VecDeque<usize>,
 }
 
-impl Kept {
-    fn take(&mut self, entry: &LoggedEntry) {
+impl RetainedTail {
+    fn push(&mut self, entry: &LoggedEntry) {
         self.bytes.push_back(entry.batch.as_ref().map_or(0, Bytes::len));
-        if self.bytes.len() > KEPT_ENTRIES {
+        if self.bytes.len() > RETAINED_ENTRIES {
             self.bytes.pop_front();
         }
     }
@@ -306,10 +304,10 @@ impl Kept {
         let mut sum = 0;
         let fitting = self.bytes.iter().rev().take_while(|bytes| {
             sum += **bytes;
-            sum <= KEPT_BYTES
+            sum <= RETAINED_BYTES
         });
         let fitting = fitting.count();
-        // Where all fit, those from before this flush are small as well.
-        if fitting == self.bytes.len() { KEPT_ENTRIES as u64 } else { fitting as u64 }
+        // If all fit, assume that the entries from before this flush are small too.
+        if fitting == self.bytes.len() { RETAINED_ENTRIES as u64 } else { fitting as u64 }
     }
 }

@@ -1,44 +1,40 @@
-//! Takes entries of a log together: what they leave behind, key by key.
+//! Folds consecutive log entries into their net effect per key.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use shardloom_protocol::batch::LoggedBatch;
 use shardloom_sharding::ids::ShardId;
-use shardloom_sharding::requests::{RequestId, RequestMemory};
+use shardloom_sharding::requests::{RequestHistory, RequestId};
 
 use super::error::StateError;
 use super::keys::state_key;
 use super::limits::REPLIES_MAX;
-use super::meta::{KeptReply, ShardMeta};
+use super::meta::{ShardMeta, StoredReply};
 use crate::shards::log_entries::LoggedEntry;
 
-/// What some entries in a row change.
+/// The net effect of consecutive log entries.
 #[derive(Debug)]
 pub(crate) struct Fold {
     shard: ShardId,
-    /// As of the last entry.
+    /// The metadata as of the last entry.
     pub(crate) meta: ShardMeta,
-    /// The requests that somebody may ask for, as of the last entry.
-    pub(crate) requests: RequestMemory,
+    /// The requests that may still be retried, as of the last entry.
+    pub(crate) requests: RequestHistory,
     /// The last value of each changed key, by [`state_key`].
     pub(crate) values: BTreeMap<Bytes, Option<Bytes>>,
-    /// The newest replies, by their ordinals.
-    pub(crate) replies: BTreeMap<u64, KeptReply>,
+    /// The newest replies, by ordinal.
+    pub(crate) replies: BTreeMap<u64, StoredReply>,
 }
 
 impl Fold {
-    /// Begins after what the state holds.
-    pub(crate) fn after(shard: ShardId, meta: ShardMeta, requests: RequestMemory) -> Fold {
+    /// Starts a fold at the state's applied position.
+    pub(crate) fn new(shard: ShardId, meta: ShardMeta, requests: RequestHistory) -> Fold {
         Fold { shard, meta, requests, values: BTreeMap::new(), replies: BTreeMap::new() }
     }
 
-    /// Takes the next entry.
-    ///
-    /// # Errors
-    ///
-    /// It is not the next, or no batch.
-    pub(crate) fn take(&mut self, entry: LoggedEntry) -> Result<(), StateError> {
+    /// Applies the next entry. Fails if the entry is out of order or is not a valid batch.
+    pub(crate) fn apply(&mut self, entry: LoggedEntry) -> Result<(), StateError> {
         let (shard, position) = (self.shard, entry.at.position);
         if position != self.meta.applied.position.next() {
             return Err(StateError::Gap { shard, position: self.meta.applied.position.next() });
@@ -52,11 +48,11 @@ impl Fold {
         }
         self.meta.grow(&batch.workload, growth);
         if let Some(reply) = batch.reply {
-            self.requests.take_down(RequestId(batch.request), position, |_| ());
+            self.requests.record(RequestId(batch.request), position, |_| ());
             let ordinal = self.meta.replies;
             self.meta.replies += 1;
-            let kept = KeptReply { ordinal, position, request: batch.request, reply };
-            self.replies.insert(ordinal, kept);
+            let stored = StoredReply { ordinal, position, request: batch.request, reply };
+            self.replies.insert(ordinal, stored);
             if self.replies.len() > REPLIES_MAX {
                 self.replies.pop_first();
             }

@@ -1,7 +1,7 @@
-//! The state of a served shard as it was at one position of its log, read while calls go on.
+//! A view of a served shard's state at one log position, which can be read while calls continue.
 //!
-//! What was on top of the database at that moment is kept here, and what is in the database stays as it is, since its flush is held off. So
-//! the longer one is kept, the more of the shard's log waits in memory.
+//! The view holds a copy of the overlay, and blocks the shard's flush so that the database does not change.
+//! The longer it lives, the more of the shard's log accumulates in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,71 +11,70 @@ use shardloom_sharding::ids::Tail;
 
 use super::db::StateDb;
 use super::error::StateError;
-use super::keys::Copy;
+use super::keys::StateCopy;
 use super::scan::{ScanLimit, merge};
-use super::unflushed::Hold;
+use super::unflushed::FlushHold;
 use crate::blocking::blocking;
 
-/// After every key: none begins with two bytes of 255, since the first is the length of a name and the second the name's.
+/// Sorts after every key. No key starts with two 255 bytes, because the first byte is a name's length and the
+/// second belongs to the name.
 const AFTER_ALL: &[u8] = &[0xff, 0xff];
 
 /// A shard's state at one position.
 #[derive(Debug)]
 pub struct FrozenState {
     tail: Tail,
-    parts: Arc<Parts>,
+    parts: Arc<FrozenInner>,
 }
 
 #[derive(Debug)]
-struct Parts {
+struct FrozenInner {
     db: Arc<StateDb>,
-    copy: Copy,
-    top: BTreeMap<Bytes, Option<Bytes>>,
-    hold: Hold,
+    copy: StateCopy,
+    overlay: BTreeMap<Bytes, Option<Bytes>>,
+    hold: FlushHold,
 }
 
 impl FrozenState {
     pub(super) fn new(
         tail: Tail,
-        (db, copy): (Arc<StateDb>, Copy),
-        top: BTreeMap<Bytes, Option<Bytes>>,
-        hold: Hold,
+        (db, copy): (Arc<StateDb>, StateCopy),
+        overlay: BTreeMap<Bytes, Option<Bytes>>,
+        hold: FlushHold,
     ) -> FrozenState {
-        FrozenState { tail, parts: Arc::new(Parts { db, copy, top, hold }) }
+        FrozenState { tail, parts: Arc::new(FrozenInner { db, copy, overlay, hold }) }
     }
 
-    /// The last entry that it holds. Whether that is committed, [`ServedState::committed`](super::ServedState::committed) says.
+    /// Returns the last entry in this view. [`ServedState::committed`](super::ServedState::committed) reports
+    /// whether it is committed.
     pub fn tail(&self) -> Tail {
         self.tail
     }
 
-    /// Bytes of the shard's log that wait in memory since: the flush is held off for as long as this is kept.
+    /// Returns the bytes of the shard's log that have accumulated in memory while this view blocks the flush.
     pub fn waiting_bytes(&self) -> u64 {
         self.parts.hold.waiting_bytes()
     }
 
-    /// Rows of all workloads from `start` on, in order: the key is the length of the workload's name, the name, the workload's own key.
-    ///
-    /// # Errors
-    ///
-    /// The database fails.
+    /// Reads the rows of all workloads from `start`, in order. A key is the length of the workload's name,
+    /// the name, and the row key.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost.
+    /// Cancel safe.
     pub async fn read(&self, start: Bytes, limit: ScanLimit) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let parts = self.parts.clone();
         blocking(move || parts.read(start, limit)).await
     }
 }
 
-impl Parts {
+impl FrozenInner {
     fn read(&self, start: Bytes, limit: ScanLimit) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         merge(
             (start, Bytes::from_static(AFTER_ALL)),
             limit,
             |start, end, rows| {
-                let range = self.top.range(start.clone()..end.clone()).take(rows);
+                let range = self.overlay.range(start.clone()..end.clone()).take(rows);
                 Ok(range.map(|(key, value)| (key.clone(), value.clone())).collect())
             },
             |start, end, rows| self.db.page(self.copy, (start, end), rows),

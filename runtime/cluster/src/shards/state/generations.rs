@@ -1,4 +1,5 @@
-//! Which copy of a shard's state is in use, in a register of the write-ahead log: set in the same submission that drops the log.
+//! Records the current copy of a shard's state in a write-ahead log register. The register is set in the same
+//! submission that drops the log.
 //!
 //! ```text
 //!  0     1         2                 6            14
@@ -18,16 +19,16 @@ use crate::slots;
 const MAGIC: u8 = b'G';
 const VERSION: u8 = 1;
 
-/// The copy in use.
+/// Identifies the current copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Generation {
     pub(crate) number: u32,
-    /// It holds at least the log up to here.
+    /// The copy contains at least the log up to this entry.
     pub(crate) base: Tail,
 }
 
 impl Generation {
-    /// The record that puts it into use.
+    /// Returns the record that makes this generation current.
     pub(crate) fn record(self, shard: ShardId) -> Record {
         let mut value = BytesMut::with_capacity(22);
         value.put_slice(&[MAGIC, VERSION]);
@@ -37,7 +38,7 @@ impl Generation {
         Record::Set { slot: slots::STATES + u64::from(shard.0), value: value.freeze() }
     }
 
-    /// Reads a register; nothing, if it is not in this format.
+    /// Decodes a register. Returns `None` if the format is invalid.
     pub(crate) fn decode(value: &Bytes) -> Option<Generation> {
         let mut from = value.strip_prefix(&[MAGIC, VERSION])?;
         let number = from.try_get_u32_le().ok()?;
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_register_is_pinned_byte_by_byte_and_reads_back() {
+    fn register_encoding_is_stable() {
         let generation = Generation { number: 3, base: Tail { stamp: Epoch(5), position: Position(6) } };
         let Record::Set { slot, value } = generation.record(ShardId(7)) else { panic!("a register") };
         assert_eq!(slot, slots::STATES + 7);

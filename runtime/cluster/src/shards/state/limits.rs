@@ -1,118 +1,122 @@
-//! What the state of shards may take, each with its unit and reason.
+//! Limits on shard state, each with its unit and rationale.
 
 use std::time::Duration;
 
-/// The longest key, in bytes: keys live in the inner pages of the database, which must stay small.
+/// The maximum key size. Keys are stored in the database's inner pages, which must stay small.
 pub const KEY_BYTES_MAX: usize = 2 << 10;
-/// The largest value, in bytes: what the database keeps in one piece.
+/// The maximum value size, which is the most that the database stores in one piece.
 pub const VALUE_BYTES_MAX: usize = shardloom_store::db::VALUE_BYTES_MAX;
-/// The largest batch of one call, in bytes as it is logged: what one message between nodes carries beside others.
+/// The maximum encoded size of one call's batch. It must fit in one message between nodes together with other
+/// batches.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The replies of a shard's newest calls that are kept on its replicas, for callers that lost their owner before they got theirs: those
-/// that were on their way when their batches left the log.
+/// The number of recent replies per shard that replicas store, for callers whose owner failed before
+/// replying. It covers replies that were in flight when their batches left the log.
 pub const REPLIES_MAX: usize = 128;
-/// Replies of a shard that its owner keeps in memory, while somebody may ask for them: more than the calls
-/// that wait for one shard.
+/// The number of replies per shard that the owner keeps in memory for retries. More than the number of calls
+/// that can be queued for one shard.
 pub(crate) const RECENT_MAX: usize = 2_048;
-/// And their bytes.
+/// The total size of those replies.
 pub(crate) const RECENT_BYTES_MAX: usize = 256 << 10;
-/// Requests of a shard that its owner knows, of those that somebody may ask for: 16 bytes each. Ordinarily
-/// they are as many as the shard carries out in twice the time of the slowest call that is under way; beyond
-/// this bound a call that is asked for again ends in doubt.
+/// The number of retryable requests per shard that the owner remembers, at 16 bytes each. Normally this is
+/// the number that the shard executes in twice the duration of the slowest call in flight. Beyond this limit,
+/// a retried call's outcome is unknown.
 pub(crate) const REQUESTS_MAX: usize = 64 << 10;
-/// Bytes of those that the database knows: they are one value, which is written with each flush. On a busy shard
-/// each takes two.
+/// The size of the retryable requests stored in the database. They form one value, which is written on every
+/// flush. On a busy shard each takes two bytes.
 pub(crate) const REQUESTS_STORED_BYTES_MAX: usize = 48 << 10;
-/// The largest reply that is kept, in bytes; of a larger one only is kept that it was given.
-pub const REPLY_KEPT_BYTES_MAX: usize = 4 << 10;
+/// The largest reply that is stored. For a larger one, only the fact that it was sent is stored.
+pub const REPLY_STORED_BYTES_MAX: usize = 4 << 10;
 
-/// Batches that wait for the protocol's shell at most: more than the calls that a node runs at once.
+/// The capacity of the shell's batch queue. More than the number of calls that a node runs concurrently.
 pub(crate) const BATCHES_WAITING_MAX: usize = 1024;
-/// News for the protocol's shell that wait at most: one a flush or a snapshot.
-pub(crate) const NEWS_WAITING_MAX: usize = 64;
-/// Requests for snapshots between the shell and their sender at most: it takes them at once.
+/// The capacity of the shell's state event queue. Each flush or snapshot produces one event.
+pub(crate) const EVENTS_WAITING_MAX: usize = 64;
+/// The capacity of the snapshot request queue from the shell to the sender, which drains it immediately.
 pub(crate) const REQUESTS_WAITING_MAX: usize = 1024;
-/// Batches that one turn of the shell takes at most.
-pub(crate) const TURN_BATCHES_MAX: usize = 256;
+/// The maximum number of batches per iteration of the shell's loop.
+pub(crate) const ITERATION_BATCHES_MAX: usize = 256;
 
-/// What may be set for the states of a node's shards.
+/// Options for the shard states on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateOptions {
-    /// A shard's state is flushed when so many bytes of its log are not in the database: bounds what is replayed when it is served.
+    /// A shard is flushed once this many bytes of its log are unflushed. Limits the replay needed to start
+    /// serving it.
     pub flush_bytes: u64,
-    /// All states are flushed when so many bytes of all logs are not in the database.
+    /// All shards are flushed once this many bytes are unflushed in total.
     pub flush_total_bytes: u64,
-    /// Writes wait while this many bytes that were written on this node are not in the database. The owner
-    /// holds them in memory, and frees flushed bytes at the end of a round, so it holds up to twice as many.
+    /// Writes wait while this many bytes written on this node are unflushed. The owner holds them in memory
+    /// and frees flushed bytes at the end of a round, so it holds up to twice as many.
     pub unflushed_bytes_max: u64,
-    /// How long a write waits for that before it is rejected: half of a call's default deadline.
+    /// How long a throttled write waits before it is rejected. Half of a call's default deadline.
     pub backlog_wait: Duration,
-    /// No state stays behind its log for longer than this.
+    /// The maximum time that a state lags behind its log.
     pub flush_every: Duration,
-    /// Bytes of a shard's log that are kept for a replica that is behind, or as many as its state has if these
-    /// are more: beyond that a snapshot costs less than the log.
-    pub log_kept_bytes: u64,
-    /// The same while a replica is made from a snapshot, as far as the disk has room. Another snapshot would
-    /// take as long as this one, and end alike.
-    pub log_kept_for_copy_bytes: u64,
+    /// Bytes of a shard's log retained for a lagging replica, or the size of the shard's state if that is
+    /// larger. Beyond that, a snapshot is cheaper than the log.
+    pub log_retained_bytes: u64,
+    /// Bytes of the log retained while a replica is built from a snapshot, if the disk has space. A second
+    /// snapshot would take as long and fall behind in the same way.
+    pub log_retained_for_copy_bytes: u64,
 }
 
 impl Default for StateOptions {
     fn default() -> StateOptions {
-        // A flush costs each shard that it touches some work, however little is new there: with 8 MiB and 5 s, writes by 64 clients
-        // were a sixth slower.
+        // A flush has a fixed cost per shard, however little has changed. With 8 MiB and 5 s, writes from 64
+        // clients were a sixth slower.
         StateOptions {
             flush_bytes: 1 << 20,
             flush_total_bytes: 32 << 20,
             unflushed_bytes_max: 64 << 20,
             backlog_wait: Duration::from_secs(5),
             flush_every: Duration::from_secs(10),
-            log_kept_bytes: 64 << 20,
-            log_kept_for_copy_bytes: 16 << 30,
+            log_retained_bytes: 64 << 20,
+            log_retained_for_copy_bytes: 16 << 30,
         }
     }
 }
 
-/// A log takes at most this part of the free disk for a replica that is being made: several may be at once.
-pub(crate) const COPY_LOG_DISK_PART: u64 = 8;
+/// A log retains at most the free disk space divided by this for a replica that is being built, because
+/// several may be built at once.
+pub(crate) const COPY_LOG_DISK_DIVISOR: u64 = 8;
 
-/// Between two flushes, at least: each costs the disk as much as some hundred writes.
+/// The minimum interval between flushes. Each costs the disk as much as a few hundred writes.
 pub(crate) const FLUSH_PAUSE: Duration = Duration::from_millis(200);
-/// How long after a flush that failed, or found all it wanted held, the next is tried.
+/// The retry delay after a flush failed, or found all its shards held.
 pub(crate) const FLUSH_RETRY: Duration = Duration::from_millis(500);
-/// Bytes of a log that go into the database in one step: bounds what is held in memory meanwhile.
+/// Bytes of a log applied to the database in one step. Limits the memory used.
 pub(crate) const FOLD_BYTES_MAX: usize = 1 << 20;
-/// Room that the database has before each step, in bytes: a step of [`FOLD_BYTES_MAX`] rewrites some pages of each row that it touches.
-pub(crate) const STEP_ROOM_BYTES: u64 = 16 << 20;
-/// Room that the database keeps beside that, in bytes, for steps that free room when the disk is full:
-/// flushes, by which the logs can give up what they hold, and deletions. It is enough for what one segment of
-/// the write-ahead log holds, with what the database writes again for it.
+/// Space reserved in the database before each step. A step of [`FOLD_BYTES_MAX`] rewrites several pages for
+/// each row that it touches.
+pub(crate) const STEP_RESERVE_BYTES: u64 = 16 << 20;
+/// Additional space that the database reserves for steps that free space on a full disk: flushes, which let
+/// the logs purge entries, and deletions. It covers one write-ahead log segment, including the database's
+/// write amplification.
 pub(crate) const FLUSH_RESERVE_BYTES: u64 = 64 << 20;
-/// Rows that are deleted in one step.
+/// The number of rows deleted in one step.
 pub(crate) const DELETE_ROWS_MAX: usize = 512;
 
-/// Flushed entries that stay in the log, so that a replica that is only slightly behind needs no snapshot.
-pub(crate) const KEPT_ENTRIES: usize = 64;
-/// And their bytes.
-pub(crate) const KEPT_BYTES: usize = 64 << 10;
-/// Shards that are flushed together on a full disk, where none has anything in the oldest segment of the log:
-/// few, so that what they take is bounded.
+/// The number of flushed entries retained in the log, so that a slightly lagging replica needs no snapshot.
+pub(crate) const RETAINED_ENTRIES: usize = 64;
+/// The total size of those entries.
+pub(crate) const RETAINED_BYTES: usize = 64 << 10;
+/// The number of shards flushed together on a full disk when none has entries in the oldest log segment.
+/// Small, to limit the space needed.
 pub(crate) const FULL_ROUND_SHARDS: usize = 16;
 
-/// Rows that a scan looks at in one piece.
+/// The number of rows that a scan reads per page.
 pub(crate) const SCAN_PAGE_ROWS: usize = 64;
 
-/// Snapshots that a node sends at once.
+/// The number of snapshots that a node sends concurrently.
 pub(crate) const SNAPSHOTS_IN_FLIGHT: usize = 2;
-/// Snapshots that wait to be sent; the protocol asks again for what finds no room.
+/// The number of snapshots queued for sending. The protocol retries requests that do not fit.
 pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 16 << 10;
-/// Snapshots that arrive at once; more are refused, and come again.
-pub(crate) const ARRIVALS_MAX: usize = 64;
-/// Bytes of a snapshot that arrive before the database is made durable in between: at the end of a large one, everything at once would keep
-/// the disk from the logs for seconds.
-pub(crate) const ARRIVED_UNSYNCED_BYTES_MAX: usize = 8 << 20;
+/// The number of snapshots received concurrently. Further snapshots are rejected and resent later.
+pub(crate) const INCOMING_SNAPSHOTS_MAX: usize = 64;
+/// Bytes of an incoming snapshot between checkpoints. Syncing a large snapshot all at once would starve the
+/// logs of disk I/O for seconds.
+pub(crate) const INCOMING_UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// Bytes of rows in one part of a snapshot.
 pub(crate) const SNAPSHOT_PART_BYTES: usize = 1 << 20;
-/// How long the receiver of a part may take to have it in its database.
+/// The time allowed for the receiver to write a part to its database.
 pub(crate) const SNAPSHOT_PART_WAIT: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Puts the parts of the state together: what the shell has of them, and who works beside it.
+//! Wires the state layer together: the shell's handles, and the workers that run alongside it.
 
 use std::sync::Arc;
 
@@ -6,69 +6,67 @@ use shardloom_store::Wal;
 use tokio::sync::mpsc;
 
 use super::db::StateDb;
-use super::flusher::{Flusher, StateNews};
-use super::limits::{BATCHES_WAITING_MAX, NEWS_WAITING_MAX, REQUESTS_WAITING_MAX, StateOptions};
-use super::opening::OpenedState;
-use super::replay::Replay;
+use super::flusher::{Flusher, StateEvent};
+use super::limits::{BATCHES_WAITING_MAX, EVENTS_WAITING_MAX, REQUESTS_WAITING_MAX, StateOptions};
+use super::opening::OpenedStateDb;
+use super::replay::Replayer;
 use super::served::Submission;
-use super::snapshot::{Arrivals, Pace, SnapshotRequest};
-use super::states::States;
+use super::snapshot::{SnapshotRateLimiter, SnapshotReceiver, SnapshotRequest};
+use super::states::ServedStates;
 use super::unflushed::Unflushed;
-use crate::shards::log_entries::LogReader;
+use crate::shards::log_entries::ShardLogReader;
 use shardloom_control::Settings;
 
-/// What the protocol's shell has to do with the states of shards.
+/// The protocol shell's handles to the state layer.
 pub(crate) struct StateLinks {
-    /// Those that are served.
-    pub(crate) states: Arc<States>,
-    /// What is on the disk.
+    /// The served states.
+    pub(crate) states: Arc<ServedStates>,
     pub(crate) db: Arc<StateDb>,
-    /// What is not in the database yet.
+    /// Tracks the entries that are not in the database yet.
     pub(crate) unflushed: Arc<Unflushed>,
-    /// Makes states.
-    pub(crate) replay: Replay,
-    /// Batches of calls.
+    /// Opens states for serving.
+    pub(crate) replay: Replayer,
+    /// Batches submitted by calls.
     pub(crate) batches: mpsc::Receiver<Submission>,
-    /// Snapshots that somebody needs.
+    /// Requests to send snapshots.
     pub(crate) snapshots: mpsc::Sender<SnapshotRequest>,
-    /// What the flusher and arriving snapshots say.
-    pub(crate) news: mpsc::Receiver<StateNews>,
-    /// How fast snapshots may be sent.
-    pub(crate) pace: Arc<Pace>,
-    /// For who sends snapshots.
-    pub(crate) tell: mpsc::Sender<StateNews>,
+    /// Events from the flusher and from snapshot transfers.
+    pub(crate) events: mpsc::Receiver<StateEvent>,
+    /// The rate limit for sending snapshots.
+    pub(crate) pace: Arc<SnapshotRateLimiter>,
+    /// The sending side of `events`, for the snapshot sender.
+    pub(crate) event_sender: mpsc::Sender<StateEvent>,
 }
 
-/// Who works beside the shell.
+/// The workers that run alongside the shell.
 pub(crate) struct StateWorkers {
-    /// Lets the database follow the logs.
     pub(crate) flusher: Flusher,
-    /// Takes snapshots in.
-    pub(crate) arrivals: Arrivals,
-    /// For who sends snapshots.
+    /// Receives snapshots.
+    pub(crate) arrivals: SnapshotReceiver,
+    /// The snapshot sender's request queue.
     pub(crate) requests: mpsc::Receiver<SnapshotRequest>,
 }
 
-/// Links the state in `opened` with the shell to be.
-pub(crate) fn link(wal: &Wal, opened: OpenedState, options: StateOptions) -> (StateLinks, StateWorkers) {
-    let OpenedState { db, garbage, .. } = opened;
+/// Creates the shell's handles and the workers for `opened`.
+pub(crate) fn link(wal: &Wal, opened: OpenedStateDb, options: StateOptions) -> (StateLinks, StateWorkers) {
+    let OpenedStateDb { db, garbage, .. } = opened;
     let unflushed = Arc::new(Unflushed::new(options));
-    let (db, states) = (Arc::new(db), Arc::new(States::new(unflushed.clone())));
+    let (db, states) = (Arc::new(db), Arc::new(ServedStates::new(unflushed.clone())));
     unflushed.delete(garbage);
     let (submit, batches) = mpsc::channel(BATCHES_WAITING_MAX);
-    let (tell, news) = mpsc::channel(NEWS_WAITING_MAX);
+    let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
     let (snapshots, requests) = mpsc::channel(REQUESTS_WAITING_MAX);
     let flusher = Flusher {
         db: db.clone(),
         wal: wal.clone(),
         states: states.clone(),
         unflushed: unflushed.clone(),
-        news: tell.clone(),
+        events: event_sender.clone(),
     };
-    let arrivals = Arrivals::new(db.clone(), wal.clone(), unflushed.clone(), tell.clone());
-    let log = LogReader::new(wal.clone());
-    let replay = Replay { db: db.clone(), log, unflushed: unflushed.clone(), submit };
-    let pace = Arc::new(Pace::new(Settings::default().move_rate_bytes()));
-    let links = StateLinks { states, db, unflushed, replay, batches, snapshots, news, pace, tell };
+    let arrivals = SnapshotReceiver::new(db.clone(), wal.clone(), unflushed.clone(), event_sender.clone());
+    let log = ShardLogReader::new(wal.clone());
+    let replay = Replayer { db: db.clone(), log, unflushed: unflushed.clone(), submit };
+    let pace = Arc::new(SnapshotRateLimiter::new(Settings::default().move_rate_bytes()));
+    let links = StateLinks { states, db, unflushed, replay, batches, snapshots, events, pace, event_sender };
     (links, StateWorkers { flusher, arrivals, requests })
 }

@@ -1,5 +1,4 @@
-//! What is kept beside the values of a shard's state: how far it follows the log, how large it is, the recent
-//! replies, and which calls were carried out.
+//! The metadata stored with a shard's values: the applied position, sizes, recent replies and executed calls.
 //!
 //! ```text
 //! meta record:
@@ -7,7 +6,7 @@
 //! +-----+---------+------------+---------------+-------------+-----------+-----------------------------------
 //! | 'M' | version | stamp: u64 | position: u64 | replies u64 | sizes u32 | sizes x (n u8, workload, bytes u64)
 //! +-----+---------+------------+---------------+-------------+-----------+-----------------------------------
-//! page of up to 8 recent replies, at place ordinal / 8 % 17:
+//! page of up to 8 recent replies, in slot ordinal / 8 % 17:
 //!  0     1         2
 //! +-----+---------+----------------------------------------------------------------------
 //! | 'P' | version | n x (ordinal: u64, position: u64, request: u128, bytes: u32, reply)
@@ -19,43 +18,41 @@
 //! +---------------+---------------------------------------------------------
 //! ```
 //!
-//! Integers are little-endian. Replies stand together because each row costs about as much as a write; there is one page more than the newest need,
-//! since a new page pushes out a whole old one.
+//! Integers are little-endian. Replies are grouped into pages because each row costs about as much as a
+//! write. There is one more page than the newest replies need, because a new page evicts a whole old one.
 //!
-//! Builds of the formats of level 2 leave the record of requests as it is, and pass it on in snapshots: the
-//! position says so.
+//! Level 2 builds leave the record of requests unchanged, and forward it in snapshots. Its position reveals
+//! this.
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use shardloom_sharding::ids::{Epoch, Position, Tail};
-use shardloom_sharding::requests::RequestMemory;
+use shardloom_sharding::requests::RequestHistory;
 
 use super::limits::REPLIES_MAX;
 
 const META_MAGIC: u8 = b'M';
 const REPLY_MAGIC: u8 = b'P';
 const VERSION: u8 = 1;
-/// The bytes of a reply in its page before what was answered.
+/// The size of a reply's header within its page.
 const REPLY_HEADER_BYTES: usize = 36;
-/// Replies in a page.
-const PAGE_REPLIES: u64 = 8;
-/// Pages of a shard.
-const PAGES: u64 = REPLIES_MAX as u64 / PAGE_REPLIES + 1;
+const REPLIES_PER_PAGE: u64 = 8;
+const PAGES_PER_SHARD: u64 = REPLIES_MAX as u64 / REPLIES_PER_PAGE + 1;
 
-/// How far a shard's state follows its log, and how large it is.
+/// The applied position and size of a shard's state.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct ShardMeta {
-    /// The last entry that the state holds.
+    /// The last applied entry.
     pub(crate) applied: Tail,
-    /// Replies that were ever kept; the newest ones still are.
+    /// The number of replies ever stored. Only the newest remain.
     pub(crate) replies: u64,
     /// Bytes of keys and values by workload.
     pub(crate) bytes: BTreeMap<String, u64>,
 }
 
 impl ShardMeta {
-    /// Takes note that a workload's state has grown, or shrunk.
+    /// Adjusts a workload's size by `growth`, which may be negative.
     pub(crate) fn grow(&mut self, workload: &str, growth: i64) {
         let Some(bytes) = self.bytes.get_mut(workload) else {
             if growth > 0 {
@@ -84,7 +81,7 @@ impl ShardMeta {
         out.freeze()
     }
 
-    /// Reads it back; nothing, if it is not in this format.
+    /// Returns `None` if the format is invalid.
     pub(crate) fn decode(mut from: &[u8]) -> Option<ShardMeta> {
         from = from.strip_prefix(&[META_MAGIC, VERSION])?;
         let stamp = Epoch(from.try_get_u64_le().ok()?);
@@ -101,46 +98,45 @@ impl ShardMeta {
     }
 }
 
-/// A reply that is kept.
+/// A reply stored for retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeptReply {
-    /// The how-manieth of its shard.
+pub(crate) struct StoredReply {
+    /// The reply's sequence number within its shard.
     pub(crate) ordinal: u64,
-    /// Where the call's batch stands.
+    /// The log position of the call's batch.
     pub(crate) position: Position,
-    /// The call's request.
+    /// The call's request ID.
     pub(crate) request: u128,
-    /// What was answered; empty where that was too large.
+    /// The reply body. Empty if it was too large.
     pub(crate) reply: Bytes,
 }
 
-/// The page in which a reply is kept, among all that ever were.
+/// Returns the sequence number of the page that holds a reply.
 pub(crate) fn page(ordinal: u64) -> u64 {
-    ordinal / PAGE_REPLIES
+    ordinal / REPLIES_PER_PAGE
 }
 
-/// The place of a page until one comes that pushes it out.
-pub(crate) fn place(page: u64) -> u8 {
-    (page % PAGES) as u8
+/// Returns the slot that a page occupies until a newer page evicts it.
+pub(crate) fn slot(page: u64) -> u8 {
+    (page % PAGES_PER_SHARD) as u8
 }
 
-/// Writes a page.
-pub(crate) fn encode_page(replies: &[KeptReply]) -> Bytes {
-    let bytes: usize = replies.iter().map(|kept| REPLY_HEADER_BYTES + kept.reply.len()).sum();
+pub(crate) fn encode_page(replies: &[StoredReply]) -> Bytes {
+    let bytes: usize = replies.iter().map(|stored| REPLY_HEADER_BYTES + stored.reply.len()).sum();
     let mut out = BytesMut::with_capacity(2 + bytes);
     out.put_slice(&[REPLY_MAGIC, VERSION]);
-    for kept in replies {
-        out.put_u64_le(kept.ordinal);
-        out.put_u64_le(kept.position.0);
-        out.put_u128_le(kept.request);
-        out.put_u32_le(kept.reply.len() as u32);
-        out.put_slice(&kept.reply);
+    for stored in replies {
+        out.put_u64_le(stored.ordinal);
+        out.put_u64_le(stored.position.0);
+        out.put_u128_le(stored.request);
+        out.put_u32_le(stored.reply.len() as u32);
+        out.put_slice(&stored.reply);
     }
     out.freeze()
 }
 
-/// Reads a page back; nothing, if it is not in this format.
-pub(crate) fn decode_page(bytes: &Bytes) -> Option<Vec<KeptReply>> {
+/// Returns `None` if the format is invalid.
+pub(crate) fn decode_page(bytes: &Bytes) -> Option<Vec<StoredReply>> {
     let (mut rest, mut replies) = (bytes.clone(), Vec::new());
     if rest.get(..2)? != [REPLY_MAGIC, VERSION] {
         return None;
@@ -155,20 +151,19 @@ pub(crate) fn decode_page(bytes: &Bytes) -> Option<Vec<KeptReply>> {
         if length > rest.len() {
             return None;
         }
-        replies.push(KeptReply { ordinal, position, request, reply: rest.split_to(length) });
+        replies.push(StoredReply { ordinal, position, request, reply: rest.split_to(length) });
     }
     Some(replies)
 }
 
-/// Writes the record of requests.
-pub(crate) fn encode_requests(upto: Position, requests: &RequestMemory) -> Bytes {
+pub(crate) fn encode_requests(upto: Position, requests: &RequestHistory) -> Bytes {
     [&upto.0.to_le_bytes(), &requests.encode()[..]].concat().into()
 }
 
-/// Reads it back; nothing, if it is not in this format.
-pub(crate) fn decode_requests(bytes: &[u8]) -> Option<(Position, RequestMemory)> {
+/// Returns `None` if the format is invalid.
+pub(crate) fn decode_requests(bytes: &[u8]) -> Option<(Position, RequestHistory)> {
     let (upto, requests) = bytes.split_first_chunk()?;
-    Some((Position(u64::from_le_bytes(*upto)), RequestMemory::decode(requests)?))
+    Some((Position(u64::from_le_bytes(*upto)), RequestHistory::decode(requests)?))
 }
 
 #[cfg(test)]
@@ -176,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_pinned_byte_by_byte_and_read_back() {
+    fn record_encoding_is_stable() {
         let mut meta = ShardMeta {
             applied: Tail { stamp: Epoch(7), position: Position(9) },
             replies: 2,
@@ -193,13 +188,13 @@ mod tests {
         for cut in 0..bytes.len() {
             assert_eq!(ShardMeta::decode(&bytes[..cut]), None);
         }
-        let kept = |ordinal, reply: &'static str| KeptReply {
+        let stored = |ordinal, reply: &'static str| StoredReply {
             ordinal,
             position: Position(4),
             request: 1,
             reply: Bytes::from(reply),
         };
-        let replies = [kept(136, "ok"), kept(137, "")];
+        let replies = [stored(136, "ok"), stored(137, "")];
         let bytes = encode_page(&replies);
         let expected = [
             &b"P\x01\x88\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x02\0\0\0ok"[..],
@@ -209,6 +204,6 @@ mod tests {
         assert_eq!(bytes, expected);
         assert_eq!(decode_page(&bytes), Some(replies.to_vec()));
         assert_eq!(decode_page(&bytes.slice(..bytes.len() - 1)), None);
-        assert_eq!((page(136), place(page(136)), place(page(135))), (17, 0, 16));
+        assert_eq!((page(136), slot(page(136)), slot(page(135))), (17, 0, 16));
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use shardloom_store::{Batch, Table};
 
 use super::error::StateError;
-use super::keys::Copy;
+use super::keys::StateCopy;
 use super::limits::VALUE_BYTES_MAX;
 use super::meta::ShardMeta;
 
@@ -20,7 +20,7 @@ const SPLIT: &[u8] = b"W";
 /// Adds the changes that store `meta` to a batch. Size rows that have not changed are not rewritten.
 pub(super) fn write(
     table: &Table,
-    copy: Copy,
+    copy: StateCopy,
     meta: &ShardMeta,
     batch: &mut Batch,
 ) -> Result<(), StateError> {
@@ -43,7 +43,7 @@ pub(super) fn write(
 }
 
 /// Reads the metadata of a copy, if it has any.
-pub(super) fn read(table: &Table, copy: Copy) -> Result<Option<ShardMeta>, StateError> {
+pub(super) fn read(table: &Table, copy: StateCopy) -> Result<Option<ShardMeta>, StateError> {
     let unreadable = || StateError::Unreadable { what: "metadata record", shard: copy.shard };
     let Some(record) = table.get(&copy.meta())? else { return Ok(None) };
     let Some(head) = record.strip_prefix(SPLIT) else {
@@ -59,7 +59,7 @@ pub(super) fn read(table: &Table, copy: Copy) -> Result<Option<ShardMeta>, State
     Ok(Some(meta))
 }
 
-fn size_rows(table: &Table, copy: Copy) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+fn size_rows(table: &Table, copy: StateCopy) -> Result<Vec<(Bytes, Bytes)>, StateError> {
     let range = copy.sizes();
     Ok(table.scan(&range.start..&range.end, usize::MAX)?)
 }
@@ -75,7 +75,7 @@ mod tests {
     fn round_trips_across_the_value_limit() {
         let dir = tempfile::tempdir().unwrap();
         let table = Db::open(&dir.path().join("db"), "state").unwrap().table("shards").unwrap();
-        let copy = Copy { shard: ShardId(1), generation: 0 };
+        let copy = StateCopy { shard: ShardId(1), generation: 0 };
         // With names of 128 bytes, 448 workloads fit into one value.
         for (round, workloads) in (1..).zip([0, 448, 449, 2_000, 600, 448, 1]) {
             let sizes = (0..workloads).map(|number: u64| (format!("{number:0128}"), 1 + number % 2 * round));

@@ -1,15 +1,21 @@
-//! The state of shards: what their logs have written, durable and at hand.
+//! Shard state: the durable, readable result of applying the shard logs.
 //!
-//! The logs are what counts; the state follows them. On the owner it is two layers: what is written, at once, in memory, and below it the
-//! database, which holds committed entries only (rule 14). Followers have the database alone. A flush lets the database follow the logs, and
-//! what it has made durable the logs give up.
+//! The logs are authoritative, and the state follows them. On the owner the state has two layers: an
+//! in-memory overlay that receives writes immediately, and the database, which holds only committed entries
+//! (rule 14). Followers have only the database. A flush applies log entries to the database, after which the
+//! logs can purge them.
 //!
-//! In reading order: [`limits`], `keys`, `meta` and `meta_rows` are what is stored,
-//! `generations` which copy of a shard's state is in use, `db` the database, `opening` how it is
-//! opened; `recent`, `overlay` and `scan` what lies on top of it and reads both; `served` is the state of a
-//! shard that is served, `frozen` as it was at one moment, `states` all of them, `replay` how one begins;
-//! `fold`, `unflushed` and `flusher` let the database follow, `flush_counts` counts it; `snapshot` takes a
-//! state elsewhere; `backlog` slows writers down; `links` puts it all together.
+//! In reading order:
+//! - [`limits`], `keys`, `meta` and `meta_rows` define what is stored.
+//! - `generations` selects the current copy of a shard's state.
+//! - `db` is the database, and `opening` opens it.
+//! - `recent` and `overlay` are the in-memory layer, and `scan` reads both layers.
+//! - `served` is a served shard's state, `frozen` a point-in-time view, `states` the set of served states,
+//!   and `replay` builds one.
+//! - `fold`, `unflushed` and `flusher` apply the logs to the database, and `flush_counts` collects metrics.
+//! - `snapshot` transfers a state to another node.
+//! - `backlog` throttles writers.
+//! - `links` wires everything together.
 
 mod backlog;
 mod db;
@@ -36,21 +42,21 @@ mod snapshot;
 mod states;
 mod unflushed;
 
-pub use backlog::BacklogFigures;
-pub use error::{NotWritten, StateError};
-pub use flush_counts::FlushFigures;
+pub use backlog::BacklogStats;
+pub use error::{BatchWriteError, StateError};
+pub use flush_counts::FlushStats;
 pub use frozen::FrozenState;
 pub use limits::StateOptions;
 pub use scan::ScanLimit;
-pub use served::{Earlier, ServedState};
-pub use states::States;
+pub use served::{PriorOutcome, ServedState};
+pub use states::ServedStates;
 
 pub(crate) use db::StateDb;
-pub(crate) use flusher::{Spare, StateNews};
-pub(crate) use keys::Copy;
+pub(crate) use flusher::{Compaction, StateEvent};
+pub(crate) use keys::StateCopy;
 pub(crate) use links::{StateLinks, StateWorkers, link};
-pub(crate) use opening::{OpenedState, Others, open};
-pub(crate) use replay::Opened;
+pub(crate) use opening::{OpenedStateDb, PeerAvailability, open};
+pub(crate) use replay::ReplayedState;
 pub(crate) use served::Submission;
-pub(crate) use snapshot::{Arrivals, SnapshotRequest, SnapshotSender, SnapshotSource};
+pub(crate) use snapshot::{SnapshotReceiver, SnapshotRequest, SnapshotSender, SnapshotSource};
 pub(crate) use unflushed::Unflushed;

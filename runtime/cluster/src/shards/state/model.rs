@@ -1,4 +1,5 @@
-//! Random histories of one shard's state against a plain map: writes, flushes, logs that give entries up, starts in between.
+//! Model tests that compare one shard's state with a plain map, over random sequences of writes, flushes, log
+//! purges and restarts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,20 +9,20 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::ids::{DiskId, Epoch, Position, ShardId};
-use shardloom_sharding::protocol::messages::{Body, Entry, ShardEpoch};
-use shardloom_store::{DataDir, DiskSpace, EXIT_DAMAGED, LogId, Record, SpaceMarks, Wal, WalOptions};
+use shardloom_sharding::protocol::messages::{Entry, EntryBody, ShardEpoch};
+use shardloom_store::{DataDir, DiskSpace, EXIT_DAMAGED, LogId, Record, SpaceWatermarks, Wal, WalOptions};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
 use super::flusher::{flush_round, flush_shard};
 use super::limits::REPLIES_MAX;
-use super::replay::Replay;
+use super::replay::Replayer;
 use super::scan::ScanLimit;
-use super::served::{Earlier, ServedState, Submission};
-use super::states::States;
-use super::unflushed::{Due, Unflushed};
-use super::{OpenedState, Others, StateDb, StateError, open};
-use crate::shards::log_entries::{self, LogReader};
+use super::served::{PriorOutcome, ServedState, Submission};
+use super::states::ServedStates;
+use super::unflushed::{FlushAction, Unflushed};
+use super::{OpenedStateDb, PeerAvailability, StateDb, StateError, open};
+use crate::shards::log_entries::{self, ShardLogReader};
 use crate::slots;
 
 const SHARD: ShardId = ShardId(5);
@@ -29,32 +30,32 @@ const EPOCH: Epoch = Epoch(9);
 const WORKLOADS: [&str; 2] = ["kv", "kvx"];
 
 #[derive(Clone, Debug)]
-enum Step {
-    /// Workload, keys with their values, whether there is a reply.
+enum ModelOp {
+    /// The workload, the keys with their values, and whether there is a reply.
     Write(usize, Vec<(u8, Option<u8>)>, bool),
-    /// Flush up to so many entries before the end.
+    /// Flush all but this many of the last entries.
     Flush(u64),
-    /// The same, and the log gives up what it may.
+    /// Like `Flush`, and then purge the log as far as allowed.
     FlushAndCompact(u64),
-    /// A start.
+    /// A clean restart.
     Reopen,
-    /// A start from what is on the disk at this moment: the database has forgotten what came after its last checkpoint.
+    /// A restart from the disk's current contents. The database loses everything after its last checkpoint.
     Crash,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ModelOp> {
     let change = (0u8..40, prop::option::weighted(0.7, any::<u8>()));
     prop_oneof![
-        16 => (0usize..2, prop::collection::vec(change, 0..4), any::<bool>()).prop_map(|(w, c, r)| Step::Write(w, c, r)),
-        4 => (0u64..5).prop_map(Step::Flush),
-        2 => (0u64..3).prop_map(Step::FlushAndCompact),
-        2 => Just(Step::Reopen),
-        1 => Just(Step::Crash),
+        16 => (0usize..2, prop::collection::vec(change, 0..4), any::<bool>()).prop_map(|(w, c, r)| ModelOp::Write(w, c, r)),
+        4 => (0u64..5).prop_map(ModelOp::Flush),
+        2 => (0u64..3).prop_map(ModelOp::FlushAndCompact),
+        2 => Just(ModelOp::Reopen),
+        1 => Just(ModelOp::Crash),
     ]
 }
 
-/// A node's disk, and the state that it serves.
-struct Disk {
+/// A node's disk and the state that it serves.
+struct TestDisk {
     _dir: DataDir,
     wal: Wal,
     db: Arc<StateDb>,
@@ -63,23 +64,27 @@ struct Disk {
     last: Position,
 }
 
-impl Disk {
-    fn open(path: &Path) -> Disk {
+impl TestDisk {
+    fn open(path: &Path) -> TestDisk {
         let dir = DataDir::open(path).unwrap();
         let options =
             WalOptions { segment_bytes: 256 << 10, queue_bytes_max: 64 << 10, cache_bytes_max: 1 << 10 };
         let (wal, recovery) = Wal::open(&path.join("wal"), options).unwrap();
-        let space = DiskSpace::open(path, SpaceMarks { low_bytes: 0, high_bytes: 0 }).unwrap();
-        let opened = open(&dir, &wal, recovery.disk, &space, Others::Known).unwrap();
+        let space = DiskSpace::open(path, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
+        let opened = open(&dir, &wal, recovery.disk, &space, PeerAvailability::Known).unwrap();
         assert_eq!((opened.disk, opened.db.damaged()), (recovery.disk, Vec::new()));
         let db = Arc::new(opened.db);
         let last = Position(wal.last_index(LogId::shard(SHARD)).unwrap_or(0));
         let (submit, submitted) = mpsc::channel(8);
-        let replay =
-            Replay { db: db.clone(), log: LogReader::new(wal.clone()), unflushed: Arc::default(), submit };
+        let replay = Replayer {
+            db: db.clone(),
+            log: ShardLogReader::new(wal.clone()),
+            unflushed: Arc::default(),
+            submit,
+        };
         let at = ShardEpoch { shard: SHARD, epoch: EPOCH };
         let (served, _) = replay.open(at, last).unwrap();
-        Disk { _dir: dir, wal, db, served, submitted, last }
+        TestDisk { _dir: dir, wal, db, served, submitted, last }
     }
 
     async fn write(&mut self, batch: &WriteBatch) {
@@ -88,7 +93,7 @@ impl Disk {
         assert_eq!(position, self.last);
     }
 
-    /// Logs what the state has submitted.
+    /// Appends the batch that the state has submitted to the log.
     async fn log_submitted(&mut self) {
         let submission = self.submitted.recv().await.unwrap();
         self.log(submission.batch).await;
@@ -96,38 +101,38 @@ impl Disk {
 
     async fn log(&mut self, batch: Arc<[u8]>) {
         self.last = self.last.next();
-        let payload = log_entries::encode(&Entry { stamp: EPOCH, body: Body::Batch(batch) });
+        let payload = log_entries::encode(&Entry { stamp: EPOCH, body: EntryBody::Batch(batch) });
         let append = Record::Append { log: LogId::shard(SHARD), index: self.last.0, payload };
         self.wal.submit(vec![append]).await.unwrap().durable().await.unwrap();
     }
 
     async fn flush(&self, behind: u64) -> Position {
         let upto = Position(self.last.0.saturating_sub(behind));
-        let log = LogReader::new(self.wal.clone());
+        let log = ShardLogReader::new(self.wal.clone());
         let unflushed = Unflushed::default();
-        let spare = flush_shard(&self.db, &log, &unflushed, (SHARD, upto)).unwrap().unwrap().spare;
+        let purgeable = flush_shard(&self.db, &log, &unflushed, (SHARD, upto)).unwrap().unwrap().purgeable;
         let (_, checkpoints) = flush_round(&self.db, &log, &unflushed, &[]).unwrap();
         let value = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
         let count = Record::Set { slot: slots::STATE_CHECKPOINTS, value };
         self.wal.submit(vec![count]).await.unwrap();
         self.served.flushed(self.db.current(SHARD).copy, upto);
-        spare
+        purgeable
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let to = to.join(entry.file_name());
         match entry.file_type().unwrap().is_dir() {
-            true => copy(&entry.path(), &to),
+            true => copy_dir(&entry.path(), &to),
             false => drop(std::fs::copy(entry.path(), to).unwrap()),
         }
     }
 }
 
-/// What must be there.
+/// The expected contents.
 #[derive(Default)]
 struct Model {
     rows: [BTreeMap<u8, u8>; 2],
@@ -153,7 +158,7 @@ impl Model {
         if with_reply {
             self.replies.push((self.requests, at));
         }
-        // A value's length is its own number, so that sizes differ.
+        // The length depends on the value, so that sizes differ.
         let value = |value: u8| Bytes::from(vec![value; usize::from(value) + 1]);
         let change = |(key, to): &(u8, Option<u8>)| Change { key: vec![*key].into(), value: to.map(value) };
         WriteBatch {
@@ -178,13 +183,13 @@ impl Model {
             assert_eq!(served.bytes(workload), bytes as u64);
         }
         for (age, (request, position)) in self.replies.iter().rev().enumerate() {
-            let right = Earlier::Replied(*position, Bytes::from(request.to_string()));
-            match served.earlier(*request).unwrap() {
-                Earlier::CarriedOut(_) => assert!(age >= REPLIES_MAX, "the reply {age} back is forgotten"),
-                found => assert_eq!(found, right, "the reply {age} back"),
+            let expected_reply = PriorOutcome::Replied(*position, Bytes::from(request.to_string()));
+            match served.prior_outcome(*request).unwrap() {
+                PriorOutcome::Executed(_) => assert!(age >= REPLIES_MAX, "the reply {age} back is forgotten"),
+                found => assert_eq!(found, expected_reply, "the reply {age} back"),
             }
         }
-        assert_eq!(served.earlier(self.requests + 1).unwrap(), Earlier::Nothing);
+        assert_eq!(served.prior_outcome(self.requests + 1).unwrap(), PriorOutcome::NotExecuted);
     }
 }
 
@@ -192,36 +197,36 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_history_leaves_what_a_plain_map_would_hold(steps in prop::collection::vec(step(), 1..260)) {
+    fn state_matches_model(steps in prop::collection::vec(step(), 1..260)) {
         let runtime = Runtime::new().unwrap();
         let mut path = tempfile::tempdir().unwrap();
-        let mut disk = Disk::open(path.path());
+        let mut disk = TestDisk::open(path.path());
         let mut model = Model::default();
         for step in steps {
             match step {
-                Step::Write(workload, changes, reply) => {
+                ModelOp::Write(workload, changes, reply) => {
                     let batch = model.write(workload, &changes, reply, disk.last.next());
                     runtime.block_on(disk.write(&batch));
                 }
-                Step::Flush(behind) => drop(runtime.block_on(disk.flush(behind))),
-                Step::FlushAndCompact(behind) => runtime.block_on(async {
-                    let spare = disk.flush(behind).await;
-                    if spare > Position(0) {
-                        let purge = Record::Purge { log: LogId::shard(SHARD), upto: spare.0 };
+                ModelOp::Flush(behind) => drop(runtime.block_on(disk.flush(behind))),
+                ModelOp::FlushAndCompact(behind) => runtime.block_on(async {
+                    let purgeable = disk.flush(behind).await;
+                    if purgeable > Position(0) {
+                        let purge = Record::Purge { log: LogId::shard(SHARD), upto: purgeable.0 };
                         disk.wal.submit(vec![purge]).await.unwrap();
                     }
                 }),
-                Step::Reopen => {
+                ModelOp::Reopen => {
                     drop(disk);
-                    disk = Disk::open(path.path());
+                    disk = TestDisk::open(path.path());
                     model.check(&disk.served);
                 }
-                Step::Crash => {
+                ModelOp::Crash => {
                     let after = tempfile::tempdir().unwrap();
-                    copy(path.path(), after.path());
+                    copy_dir(path.path(), after.path());
                     drop(disk);
                     path = after;
-                    disk = Disk::open(path.path());
+                    disk = TestDisk::open(path.path());
                     model.check(&disk.served);
                 }
             }
@@ -231,22 +236,22 @@ proptest! {
 }
 
 #[test]
-fn a_size_that_is_recorded_wrong_is_put_right_for_good() {
+fn recount_durably_fixes_wrong_size() {
     let runtime = Runtime::new().unwrap();
     for wrong in [1_000, -1_000] {
         let path = tempfile::tempdir().unwrap();
-        let mut disk = Disk::open(path.path());
+        let mut disk = TestDisk::open(path.path());
         let mut model = Model::default();
         runtime.block_on(async {
             let rows: Vec<(u8, Option<u8>)> = (0..30).map(|key| (key, Some(key))).collect();
             let batch = model.write(0, &rows, true, disk.last.next());
             disk.write(&batch).await;
-            // As calls that overlapped have left it.
+            // Simulate the wrong size that overlapping calls used to record.
             let batch = model.write(0, &[(1, None)], true, disk.last.next());
             disk.log(Arc::from(&batch.encode(wrong).unwrap()[..])).await;
         });
         drop(disk);
-        disk = Disk::open(path.path());
+        disk = TestDisk::open(path.path());
         let rows_bytes: u64 = model.rows[0].values().map(|value| 2 + u64::from(*value)).sum();
         assert_ne!(disk.served.bytes(WORKLOADS[0]), rows_bytes);
         runtime.block_on(async {
@@ -259,79 +264,83 @@ fn a_size_that_is_recorded_wrong_is_put_right_for_good() {
             disk.flush(0).await;
         });
         drop(disk);
-        model.check(&Disk::open(path.path()).served);
+        model.check(&TestDisk::open(path.path()).served);
     }
 }
 
-/// Opens what is on the disk, as the next start does.
-fn opened(runtime: &Runtime, path: &Path, others: Others) -> (Result<OpenedState, StateError>, Wal, DiskId) {
+/// Opens the data on disk, as on the next start.
+fn reopen(
+    runtime: &Runtime,
+    path: &Path,
+    peers: PeerAvailability,
+) -> (Result<OpenedStateDb, StateError>, Wal, DiskId) {
     let _inside = runtime.enter();
     let dir = DataDir::open(path).unwrap();
     let (wal, recovery) = Wal::open(&path.join("wal"), WalOptions::default()).unwrap();
-    let space = DiskSpace::open(path, SpaceMarks { low_bytes: 0, high_bytes: 0 }).unwrap();
-    (open(&dir, &wal, recovery.disk, &space, others), wal, recovery.disk)
+    let space = DiskSpace::open(path, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
+    (open(&dir, &wal, recovery.disk, &space, peers), wal, recovery.disk)
 }
 
-/// A disk with 200 flushed entries, of which the log has given up those up to the returned one, and a copy of
-/// the database after the first 100.
+/// Creates a disk with 200 flushed entries, and copies the database to `old` after the first 100. Returns the
+/// position up to which the log is purged.
 fn flushed_twice(runtime: &Runtime, path: &Path, old: &Path) -> Position {
-    let mut disk = Disk::open(path);
-    let (mut model, mut spare) = (Model::default(), Position(0));
+    let mut disk = TestDisk::open(path);
+    let (mut model, mut purgeable) = (Model::default(), Position(0));
     for round in 0..2_u8 {
         runtime.block_on(async {
             for _ in 0..100 {
                 let batch = model.write(0, &[(round, Some(1))], true, disk.last.next());
                 disk.write(&batch).await;
             }
-            spare = disk.flush(0).await;
-            let purge = Record::Purge { log: LogId::shard(SHARD), upto: spare.0 };
+            purgeable = disk.flush(0).await;
+            let purge = Record::Purge { log: LogId::shard(SHARD), upto: purgeable.0 };
             disk.wal.submit(vec![purge]).await.unwrap().durable().await.unwrap();
         });
         if round == 0 {
-            copy(&path.join("state.db"), old);
+            copy_dir(&path.join("state.db"), old);
         }
     }
-    spare
+    purgeable
 }
 
 #[test]
-fn a_state_that_went_back_is_lacking_while_its_log_and_the_disk_stay_what_they_were() {
+fn stale_database_marks_shard_damaged() {
     let runtime = Runtime::new().unwrap();
     let (path, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let state = path.path().join("state.db");
-    let spare = flushed_twice(&runtime, path.path(), old.path());
+    let purgeable = flushed_twice(&runtime, path.path(), old.path());
     std::fs::remove_dir_all(&state).unwrap();
-    copy(old.path(), &state);
+    copy_dir(old.path(), &state);
     for start in 0..2 {
-        let (opened, wal, disk) = opened(&runtime, path.path(), Others::Known);
+        let (opened, wal, disk) = reopen(&runtime, path.path(), PeerAvailability::Known);
         let opened = opened.unwrap();
         assert_eq!((opened.disk, opened.db.damaged()), (disk, vec![SHARD]), "start {start}");
-        assert_eq!(wal.first_index(LogId::shard(SHARD)), Some(spare.0 + 1));
+        assert_eq!(wal.first_index(LogId::shard(SHARD)), Some(purgeable.0 + 1));
         assert_eq!(wal.last_index(LogId::shard(SHARD)), Some(200));
     }
 }
 
 #[test]
-fn a_database_that_is_gone_is_asked_for_where_nobody_else_has_it() {
+fn missing_database_fails_without_peers() {
     let runtime = Runtime::new().unwrap();
     let (path, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (state, away) = (path.path().join("state.db"), path.path().join("away"));
     flushed_twice(&runtime, path.path(), old.path());
     std::fs::rename(&state, &away).unwrap();
-    let (refused, ..) = opened(&runtime, path.path(), Others::None);
-    let refused = refused.unwrap_err();
-    assert!(refused.to_string().contains("put it back"), "{refused}");
-    assert_eq!(refused.exit_code(), EXIT_DAMAGED);
+    let (result, ..) = reopen(&runtime, path.path(), PeerAvailability::None);
+    let result = result.unwrap_err();
+    assert!(result.to_string().contains("put it back"), "{result}");
+    assert_eq!(result.exit_code(), EXIT_DAMAGED);
     std::fs::rename(&away, &state).unwrap();
-    let (whole, ..) = opened(&runtime, path.path(), Others::None);
-    assert!(whole.unwrap().db.damaged().is_empty());
+    let (restored, ..) = reopen(&runtime, path.path(), PeerAvailability::None);
+    assert!(restored.unwrap().db.damaged().is_empty());
 }
 
 #[test]
-fn a_state_is_made_again_from_a_log_that_holds_everything() {
+fn state_rebuilds_from_complete_log() {
     let runtime = Runtime::new().unwrap();
     let path = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(path.path());
+    let mut disk = TestDisk::open(path.path());
     let mut model = Model::default();
     runtime.block_on(async {
         for number in 0..30 {
@@ -345,7 +354,7 @@ fn a_state_is_made_again_from_a_log_that_holds_everything() {
     for _ in 0..2 {
         let disk = {
             let _inside = runtime.enter();
-            Disk::open(path.path())
+            TestDisk::open(path.path())
         };
         model.check(&disk.served);
         runtime.block_on(disk.flush(0));
@@ -353,79 +362,79 @@ fn a_state_is_made_again_from_a_log_that_holds_everything() {
 }
 
 #[test]
-fn a_round_leaves_a_shard_alone_that_was_given_up_since_it_began() {
+fn flush_skips_reset_shard() {
     let runtime = Runtime::new().unwrap();
     let path = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(path.path());
+    let mut disk = TestDisk::open(path.path());
     let mut model = Model::default();
     let unflushed = Unflushed::default();
     runtime.block_on(async {
         let batch = model.write(0, &[(1, Some(1))], true, disk.last.next());
         disk.write(&batch).await;
-        unflushed.applied(SHARD, disk.last);
-        let round = unflushed.due(std::time::Instant::now() + std::time::Duration::from_secs(3600));
-        assert_eq!(round, Due::Flush(vec![(SHARD, disk.last)]));
-        unflushed.replaced(SHARD);
-        disk.db.give_up(SHARD);
+        unflushed.record_applied(SHARD, disk.last);
+        let round = unflushed.next_action(std::time::Instant::now() + std::time::Duration::from_secs(3600));
+        assert_eq!(round, FlushAction::Flush(vec![(SHARD, disk.last)]));
+        unflushed.mark_replaced(SHARD);
+        disk.db.reset(SHARD);
         disk.wal.submit(vec![Record::Drop { log: LogId::shard(SHARD) }]).await.unwrap();
     });
-    let log = LogReader::new(disk.wal.clone());
+    let log = ShardLogReader::new(disk.wal.clone());
     assert_eq!(flush_shard(&disk.db, &log, &unflushed, (SHARD, disk.last)).unwrap(), None);
 }
 
 #[test]
-fn the_end_of_a_round_takes_nothing_from_a_state_that_has_come_since() {
+fn late_flush_spares_replacement_state() {
     let runtime = Runtime::new().unwrap();
     let path = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(path.path());
+    let mut disk = TestDisk::open(path.path());
     let mut model = Model::default();
     let batch = model.write(0, &[(1, Some(1))], true, disk.last.next());
     runtime.block_on(disk.write(&batch));
     runtime.block_on(disk.flush(0));
-    // Another replica has the first write in its database, and sends that.
+    // Another replica has the first write in its database, and sends it as a snapshot.
     let sent = disk.db.current(SHARD);
     let rows = disk.db.rows(sent.copy, &[], 100).unwrap();
     let batch = model.write(0, &[(2, Some(2))], true, disk.last.next());
     runtime.block_on(disk.write(&batch));
-    let log = LogReader::new(disk.wal.clone());
+    let log = ShardLogReader::new(disk.wal.clone());
     let flushed = flush_shard(&disk.db, &log, &Unflushed::default(), (SHARD, disk.last)).unwrap().unwrap();
-    // Before the round ends, this replica is given up, made anew of what was sent, and serves.
-    let snapshot = disk.db.side_copy(SHARD);
-    disk.db.take_in(snapshot, rows).unwrap();
-    disk.db.arrived(snapshot, sent.meta).unwrap();
+    // Before the round ends, this replica is dropped, rebuilt from the snapshot, and starts serving.
+    let snapshot = disk.db.allocate_copy(SHARD);
+    disk.db.write_snapshot_rows(snapshot, rows).unwrap();
+    disk.db.finish_snapshot(snapshot, sent.meta).unwrap();
     disk.db.install(snapshot).unwrap();
     let (submit, _batches) = mpsc::channel(8);
-    let replay = Replay { db: disk.db.clone(), log, unflushed: Arc::default(), submit };
+    let replay = Replayer { db: disk.db.clone(), log, unflushed: Arc::default(), submit };
     let (served, committed) = replay.open(ShardEpoch { shard: SHARD, epoch: EPOCH }, disk.last).unwrap();
-    let states = States::default();
+    let states = ServedStates::default();
     states.start(served, committed);
     model.check(&states.open(SHARD, EPOCH).unwrap());
-    states.flushed(flushed.copy, flushed.upto);
+    states.record_flushed(flushed.copy, flushed.upto);
     model.check(&states.open(SHARD, EPOCH).unwrap());
 }
 
 #[test]
-fn a_thousand_states_are_made_from_what_their_logs_hold_beyond_the_database() {
+fn replays_a_thousand_shards() {
     let runtime = Runtime::new().unwrap();
     let path = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(path.path());
+    let mut disk = TestDisk::open(path.path());
     let mut model = Model::default();
     let batch = model.write(0, &[(1, Some(127))], true, Position(1)).encode(1).unwrap();
-    let entry = log_entries::encode(&Entry { stamp: EPOCH, body: Body::Batch(Arc::from(&batch[..])) });
+    let entry = log_entries::encode(&Entry { stamp: EPOCH, body: EntryBody::Batch(Arc::from(&batch[..])) });
     runtime.block_on(async {
         for shard in (0..1000).map(ShardId) {
             let append = |index| Record::Append { log: LogId::shard(shard), index, payload: entry.clone() };
             disk.wal.submit((1..=100).map(append).collect()).await.unwrap();
         }
     });
-    // From the disk, not from memory.
-    let path_of = path.path().to_path_buf();
+    // Reopen, so that entries are read from disk instead of the cache.
+    let dir = path.path().to_path_buf();
     drop(disk);
-    disk = Disk::open(&path_of);
+    disk = TestDisk::open(&dir);
     let (submit, _batches) = mpsc::channel(8);
-    let replay = Replay {
+    let replay = Replayer {
         db: disk.db.clone(),
-        log: LogReader::new(disk.wal.clone()),
+        log: ShardLogReader::new(disk.wal.clone()),
         unflushed: Arc::default(),
         submit,
     };

@@ -1,13 +1,14 @@
-//! Opens `state.db` and holds it against the write-ahead log, which knows what it was trusted with.
+//! Opens `state.db` and verifies it against the write-ahead log, which records what the database must
+//! contain.
 //!
-//! Damage costs no more than the shards that it has hit, and of these only the state: their logs and seals
-//! are in the write-ahead log, and sound. Where a log still holds everything, the state is made again from
-//! it. Elsewhere the replica goes on without its state, until the shard's owner has sent it another; what was
-//! damaged is kept until then. Whether a state is missing is seen anew at each start, by what is there.
+//! Damage affects only the state of the shards that it hits. Their logs and seals are in the write-ahead log,
+//! and remain intact. If a log is still complete, the state is rebuilt from it. Otherwise the replica
+//! continues without its state until the owner sends a snapshot, and the damaged data is retained until then.
+//! Missing state is detected again on every start, from the data on disk.
 //!
-//! A log that ends before the state has lost what this disk has acknowledged, and its seals with it. Then all
-//! that rests on it is given up, and the disk takes another identity, so that the cluster counts it as a new
-//! disk and makes its replicas anew.
+//! A log that ends before the state has lost acknowledged entries, and its seals with them. All replicas on
+//! the disk are then discarded and the disk gets a new ID, so that the cluster treats it as a new disk and
+//! rebuilds its replicas.
 
 use std::collections::BTreeSet;
 
@@ -19,53 +20,52 @@ use tokio::runtime::Handle;
 use super::db::StateDb;
 use super::error::StateError;
 use super::generations::Generation;
-use super::keys::Copy;
+use super::keys::StateCopy;
 use super::meta::ShardMeta;
 use crate::slots;
 
-/// The directory of the database in the data directory.
+/// The database's directory within the data directory.
 const NAME: &str = "state.db";
-/// Records in one submission: within what the write-ahead log takes at once.
+/// The number of records per submission, within the write-ahead log's limit.
 const RECORDS_MAX: usize = 10_000;
 
-/// What is open.
+/// The result of opening the database.
 #[derive(Debug)]
-pub(crate) struct OpenedState {
+pub(crate) struct OpenedStateDb {
     pub(crate) db: StateDb,
-    /// The disk of this node's replicas.
+    /// The disk ID of this node's replicas.
     pub(crate) disk: DiskId,
-    /// Copies that nobody uses any more.
-    pub(crate) garbage: Vec<Copy>,
+    /// Copies that are no longer in use.
+    pub(crate) garbage: Vec<StateCopy>,
 }
 
-/// Who could make up for what this disk has lost.
+/// Whether other nodes could restore data that this disk has lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Others {
-    /// Other members.
+pub(crate) enum PeerAvailability {
+    /// The cluster has other members.
     Known,
-    /// Nobody: the cluster has no other node.
+    /// The cluster has no other node.
     None,
 }
 
-/// Opens the database; see above for what becomes of one that is not what it must be. Blocks on the disk; to
-/// be called where blocking is allowed, in a runtime.
+/// Opens the database, and handles damage as described in the module docs. Blocks on disk I/O, so it must be
+/// called on a blocking thread inside a runtime.
 ///
-/// # Errors
-///
-/// The disk fails or is too full, or nobody could make up for what is missing: then everything is as it was.
+/// Fails if the disk fails or is too full, or if data is missing that no other node could restore. In that
+/// case nothing is changed.
 pub(crate) fn open(
     dir: &DataDir,
     wal: &Wal,
     wal_disk: DiskId,
     space: &DiskSpace,
-    others: Others,
-) -> Result<OpenedState, StateError> {
+    peers: PeerAvailability,
+) -> Result<OpenedStateDb, StateError> {
     let disk = wal.register(slots::DISK).and_then(|value| value.first_chunk().copied());
     let disk = disk.map_or(wal_disk, |bytes| DiskId(u64::from_le_bytes(bytes)));
     let counted = wal.register(slots::STATE_CHECKPOINTS).and_then(|value| value.first_chunk().copied());
     let counted = counted.map_or(0, u64::from_le_bytes);
-    let given_up = |log: &LogId| log.as_shard().is_some() && wal.purged_index(*log).unwrap_or(0) > 0;
-    if others == Others::None && !Db::exists(&dir.join(NAME)) && wal.logs().iter().any(given_up) {
+    let is_purged = |log: &LogId| log.as_shard().is_some() && wal.purged_index(*log).unwrap_or(0) > 0;
+    if peers == PeerAvailability::None && !Db::exists(&dir.join(NAME)) && wal.logs().iter().any(is_purged) {
         return Err(StateError::Missing { path: dir.join(NAME) });
     }
     let (db, damaged) = StateDb::open(&dir.join(NAME), space, counted)?;
@@ -77,37 +77,37 @@ pub(crate) fn open(
             "state database is missing recent checkpoints; recovering from the log where possible"
         );
     }
-    let mut held = Held { db: &db, wal, damaged, garbage: Vec::new(), made_again: Vec::new() };
-    if let Some(ahead) = held.check()? {
-        if others == Others::None {
+    let mut verifier = DbVerifier { db: &db, wal, damaged, garbage: Vec::new(), rebuilt: Vec::new() };
+    if let Some(ahead) = verifier.check()? {
+        if peers == PeerAvailability::None {
             return Err(StateError::LogLost { shard: ahead });
         }
         drop(db);
-        return begin_anew(dir, wal, disk, space, ahead);
+        return reset_disk(dir, wal, disk, space, ahead);
     }
-    let Held { garbage, made_again, damaged, .. } = held;
-    tell(&db, others, made_again.len());
-    write(wal, made_again)?;
+    let DbVerifier { garbage, rebuilt, damaged, .. } = verifier;
+    log_damage(&db, peers, rebuilt.len());
+    write(wal, rebuilt)?;
     if damaged.is_empty() && db.damaged().is_empty() {
-        db.forget_damaged()?;
+        db.delete_damaged_files()?;
     }
-    Ok(OpenedState { db, disk, garbage })
+    Ok(OpenedStateDb { db, disk, garbage })
 }
 
-fn tell(db: &StateDb, others: Others, made_again: usize) {
-    if made_again > 0 {
-        tracing::warn!(shards = made_again, "rebuilding damaged shard state from the log");
+fn log_damage(db: &StateDb, peers: PeerAvailability, rebuilt: usize) {
+    if rebuilt > 0 {
+        tracing::warn!(shards = rebuilt, "rebuilding damaged shard state from the log");
     }
     let shards = db.damaged();
     if shards.is_empty() {
         return;
     }
     let shards = format!("{shards:?}");
-    match others {
-        Others::Known => {
+    match peers {
+        PeerAvailability::Known => {
             tracing::error!(shards, "shard state on this disk is damaged; fetching it from the shard owners")
         }
-        Others::None => tracing::error!(
+        PeerAvailability::None => tracing::error!(
             shards,
             "shard state is damaged, and no other node has a replica. These shards are unavailable, but \
              nothing was deleted. Restore a backup into a new cluster, or continue with the remaining data: \
@@ -116,23 +116,24 @@ fn tell(db: &StateDb, others: Others, made_again: usize) {
     }
 }
 
-/// A database that is held against the log.
-struct Held<'a> {
+/// Verifies the database against the log.
+struct DbVerifier<'a> {
     db: &'a StateDb,
     wal: &'a Wal,
-    damaged: BTreeSet<Copy>,
-    garbage: Vec<Copy>,
-    /// What is to be written of states that are made again from their logs.
-    made_again: Vec<Record>,
+    damaged: BTreeSet<StateCopy>,
+    garbage: Vec<StateCopy>,
+    /// The records to write for states that are rebuilt from their logs.
+    rebuilt: Vec<Record>,
 }
 
-impl Held<'_> {
-    /// Puts the right copies into use. Returns a shard whose state has more than its log ever had.
+impl DbVerifier<'_> {
+    /// Selects the current copy of every shard. Returns a shard whose state is ahead of its log, if there is
+    /// one.
     fn check(&mut self) -> Result<Option<ShardId>, StateError> {
         let mut shards = BTreeSet::new();
         for copy in self.db.copies()? {
             shards.insert(copy.shard);
-            self.db.note(copy);
+            self.db.record_generation(copy);
             if generation(self.wal, copy.shard)?.number != copy.generation {
                 self.garbage.push(copy);
             }
@@ -149,40 +150,40 @@ impl Held<'_> {
         Ok(None)
     }
 
-    /// Puts the right copy of a shard into use; says whether it has more than the log ever had.
+    /// Selects the current copy of a shard. Returns whether the copy is ahead of its log.
     fn check_shard(&mut self, shard: ShardId) -> Result<bool, StateError> {
         let Generation { number, base } = generation(self.wal, shard)?;
-        let copy = Copy { shard, generation: number };
+        let copy = StateCopy { shard, generation: number };
         let log = LogId::shard(shard);
         let purged = self.wal.purged_index(log).unwrap_or(0);
         let last = self.wal.last_index(log).unwrap_or(0);
-        let (meta, sound) = match self.db.meta(copy) {
+        let (meta, intact) = match self.db.meta(copy) {
             Ok(Some(meta)) => (meta, !self.damaged.contains(&copy)),
-            // Nothing was flushed yet.
+            // Nothing has been flushed yet.
             Ok(None) => (ShardMeta::default(), !self.damaged.contains(&copy)),
             Err(error) if is_damage(&error) => (ShardMeta::default(), false),
             Err(error) => return Err(error),
         };
         let applied = meta.applied.position.0;
-        if sound && applied > last {
+        if intact && applied > last {
             return Ok(true);
         }
-        if sound && applied >= purged && meta.applied >= base {
+        if intact && applied >= purged && meta.applied >= base {
             self.db.adopt(copy, meta);
             return Ok(false);
         }
         if purged == 0 {
-            // The log has everything.
+            // The log is complete, so rebuild from it.
             self.db.adopt(copy, ShardMeta::default());
-            let (generation, old) = self.db.give_up(shard);
-            self.made_again.push(generation.record(shard));
+            let (generation, old) = self.db.reset(shard);
+            self.rebuilt.push(generation.record(shard));
             self.garbage.push(old);
             return Ok(false);
         }
-        // Entries are plain puts and deletes: those that the state has already may be gone over again.
+        // Entries are plain puts and deletes, so reapplying them is safe.
         let applied = Some(meta.applied).filter(|applied| (purged..=last).contains(&applied.position.0));
         let unknown = Tail { stamp: Epoch(0), position: Position(purged) };
-        self.db.give_out(copy, ShardMeta { applied: applied.unwrap_or(unknown), ..meta });
+        self.db.adopt_damaged(copy, ShardMeta { applied: applied.unwrap_or(unknown), ..meta });
         Ok(false)
     }
 }
@@ -204,27 +205,28 @@ fn generation(wal: &Wal, shard: ShardId) -> Result<Generation, StateError> {
     }
 }
 
-/// Puts the database aside, and gives up all replicas of this disk.
-fn begin_anew(
+/// Moves the database aside, and discards all replicas on this disk.
+fn reset_disk(
     dir: &DataDir,
     wal: &Wal,
     old_disk: DiskId,
     space: &DiskSpace,
     ahead: ShardId,
-) -> Result<OpenedState, StateError> {
-    let aside = dir.set_aside(NAME)?;
-    let disk = renew(wal)?;
+) -> Result<OpenedStateDb, StateError> {
+    let aside = dir.move_aside(NAME)?;
+    let disk = assign_new_disk_id(wal)?;
     tracing::error!(
         shard = %ahead, %old_disk, new_disk = %disk, put_aside = %aside.display(),
         "write-ahead log is missing entries that this shard's state depends on; assigning a new disk ID and \
          rebuilding all replicas from peers"
     );
     let (db, _) = StateDb::open(&dir.join(NAME), space, 0)?;
-    Ok(OpenedState { db, disk, garbage: Vec::new() })
+    Ok(OpenedStateDb { db, disk, garbage: Vec::new() })
 }
 
-/// Gives up all replicas of this disk, and gives it another identity: that first, so that what a crash leaves is a new disk in any case.
-fn renew(wal: &Wal) -> Result<DiskId, StateError> {
+/// Assigns a new disk ID and discards all replicas. The ID is written first, so that a crash always leaves a
+/// new disk.
+fn assign_new_disk_id(wal: &Wal) -> Result<DiskId, StateError> {
     let random = getrandom::u64().map_err(|error| StateError::Random(error.to_string()))?;
     let disk = DiskId(random);
     let value = Bytes::copy_from_slice(&disk.0.to_le_bytes());

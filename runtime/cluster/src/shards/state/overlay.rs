@@ -1,59 +1,60 @@
-//! What a shard's state holds beyond the database: written, perhaps not committed, not flushed yet.
+//! The in-memory layer of a shard's state: writes that are not flushed yet, and may not be committed.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_sharding::ids::Position;
-use shardloom_sharding::requests::RequestMemory;
+use shardloom_sharding::requests::RequestHistory;
 
 use super::keys::{state_end, state_key};
 use super::meta::ShardMeta;
 use super::recent::RecentCalls;
 
-/// For how many writes a shard keeps room when all are flushed: what a small workload writes between two flushes.
-const ORDER_KEPT: usize = 256;
+/// The capacity that `order` keeps after a complete flush. Enough for a small workload's writes between two
+/// flushes.
+const ORDER_RETAINED_CAPACITY: usize = 256;
 
-/// The newest values, by [`state_key`]; a removed key is there with no value.
+/// The newest values, by [`state_key`]. A deleted key has a tombstone.
 #[derive(Debug)]
 pub(crate) struct Overlay {
     rows: BTreeMap<Bytes, (Position, Option<Bytes>)>,
-    /// Every write of `rows`, in order; some of them are overwritten.
+    /// Every write to `rows` in order, including overwritten ones.
     order: VecDeque<(Position, Bytes)>,
     sizes: BTreeMap<String, u64>,
-    /// Where the newest batch of each workload stands, of those that came through here.
+    /// The position of each workload's newest batch that passed through this overlay.
     written: BTreeMap<String, Position>,
-    /// The newest write that has left for the database.
-    forgotten: Position,
-    /// The calls that somebody may ask for.
+    /// The position of the newest write evicted after a flush.
+    evicted: Position,
+    /// The calls that may still be retried.
     pub(crate) recent: RecentCalls,
 }
 
 impl Overlay {
-    /// Nothing beyond what the database holds.
-    pub(crate) fn above(meta: ShardMeta, requests: RequestMemory) -> Overlay {
-        let recent = RecentCalls::after(requests);
+    /// Creates an empty overlay on top of the database.
+    pub(crate) fn new(meta: ShardMeta, requests: RequestHistory) -> Overlay {
+        let recent = RecentCalls::new(requests);
         let (rows, order, written) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
-        Overlay { rows, order, sizes: meta.bytes, written, forgotten: Position(0), recent }
+        Overlay { rows, order, sizes: meta.bytes, written, evicted: Position(0), recent }
     }
 
-    /// Puts a batch on top.
+    /// Applies a new batch.
     pub(crate) fn write(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
-        self.change(position, batch, growth);
+        self.apply_changes(position, batch, growth);
         if let Some(reply) = &batch.reply {
             self.recent.push(batch.request, position, reply.clone());
         }
     }
 
-    /// The same for a batch that is in the log when the shard begins to be served.
+    /// Applies a batch that was already in the log when this node started serving the shard.
     pub(crate) fn replay(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
-        self.change(position, batch, growth);
+        self.apply_changes(position, batch, growth);
         if let Some(reply) = &batch.reply {
             self.recent.inherit(batch.request, position, reply);
         }
     }
 
-    fn change(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
+    fn apply_changes(&mut self, position: Position, batch: &WriteBatch, growth: i64) {
         for Change { key, value } in &batch.changes {
             let key = state_key(&batch.workload, key);
             self.rows.insert(key.clone(), (position, value.clone()));
@@ -72,26 +73,25 @@ impl Overlay {
         }
     }
 
-    /// Where the newest batch of a workload stands that came through here; 0 if none has.
+    /// Returns the position of the workload's newest batch in this overlay, or 0 if there has been none.
     pub(crate) fn written(&self, workload: &str) -> Position {
         self.written.get(workload).copied().unwrap_or_default()
     }
 
-    /// Whether any row that a batch changes may have been written after this position.
+    /// Returns whether any row that `batch` changes may have been written after `since`.
     pub(crate) fn has_changed(&self, batch: &WriteBatch, since: Position) -> bool {
         let is_newer = |change: &Change| {
             self.rows.get(&state_key(&batch.workload, &change.key)).is_some_and(|(at, _)| *at > since)
         };
-        self.written(&batch.workload) > since
-            && (self.forgotten > since || batch.changes.iter().any(is_newer))
+        self.written(&batch.workload) > since && (self.evicted > since || batch.changes.iter().any(is_newer))
     }
 
-    /// The value of a key; outer none where the database knows.
+    /// Returns the value of a key. An outer `None` means that the database must be consulted.
     pub(crate) fn get(&self, state_key: &[u8]) -> Option<Option<Bytes>> {
         self.rows.get(state_key).map(|(_, value)| value.clone())
     }
 
-    /// At most `rows` rows in key order, removed ones included.
+    /// Returns at most `rows` rows in key order, including tombstones.
     pub(crate) fn page(&self, start: &Bytes, end: &Bytes, rows: usize) -> Vec<(Bytes, Option<Bytes>)> {
         if start >= end {
             return Vec::new();
@@ -100,43 +100,43 @@ impl Overlay {
         range.map(|(key, (_, value))| (key.clone(), value.clone())).collect()
     }
 
-    /// All rows, removed ones included.
+    /// Returns all rows, including tombstones.
     pub(crate) fn rows(&self) -> BTreeMap<Bytes, Option<Bytes>> {
         self.rows.iter().map(|(key, (_, value))| (key.clone(), value.clone())).collect()
     }
 
-    /// Bytes of keys and values of a workload, with all that is written.
+    /// Returns the total bytes of a workload's keys and values, including unflushed writes.
     pub(crate) fn bytes(&self, workload: &str) -> u64 {
         self.sizes.get(workload).copied().unwrap_or(0)
     }
 
-    /// As [`Overlay::bytes`], of all workloads together.
-    pub(crate) fn bytes_of_all(&self) -> u64 {
+    /// Like [`Overlay::bytes`], summed over all workloads.
+    pub(crate) fn total_bytes(&self) -> u64 {
         self.sizes.values().fold(0, |sum, bytes| sum.saturating_add(*bytes))
     }
 
-    /// The workloads of which something is kept, by their recorded sizes.
+    /// Returns the workloads with a nonzero recorded size.
     pub(crate) fn workloads(&self) -> Vec<String> {
-        let kept = self.sizes.iter().filter(|(_, bytes)| **bytes > 0);
-        kept.map(|(workload, _)| workload.clone()).collect()
+        let stored = self.sizes.iter().filter(|(_, bytes)| **bytes > 0);
+        stored.map(|(workload, _)| workload.clone()).collect()
     }
 
-    /// Whether a workload has anything here.
+    /// Returns whether the overlay has any row of a workload.
     #[cfg(test)]
     fn has(&self, workload: &str) -> bool {
         let (start, end) = (state_key(workload, &[]), state_end(workload));
         self.rows.range(start..end).next().is_some()
     }
 
-    /// Forgets what the database has by now: entries up to a position, at most `writes` of them. Says whether that was all.
-    pub(crate) fn flushed(&mut self, upto: Position, writes: usize) -> bool {
+    /// Evicts at most `writes` flushed writes, up to position `upto`. Returns true if none remain.
+    pub(crate) fn evict_flushed(&mut self, upto: Position, writes: usize) -> bool {
         for _ in 0..writes {
             let Some((position, key)) = self.order.pop_front_if(|(position, _)| *position <= upto) else {
-                // A burst leaves no room behind.
-                self.order.shrink_to(ORDER_KEPT);
+                // Release the capacity left over from a burst.
+                self.order.shrink_to(ORDER_RETAINED_CAPACITY);
                 return true;
             };
-            self.forgotten = position;
+            self.evicted = position;
             if self.rows.get(&key).is_some_and(|(newest, _)| *newest == position) {
                 self.rows.remove(&key);
             }
@@ -145,8 +145,8 @@ impl Overlay {
     }
 }
 
-/// The keys of a workload from `start` to before `end`, or to its last.
-pub(crate) fn span(workload: &str, start: &[u8], end: Option<&[u8]>) -> (Bytes, Bytes) {
+/// Returns a workload's key range from `start` to `end` (exclusive), or to its last key.
+pub(crate) fn key_range(workload: &str, start: &[u8], end: Option<&[u8]>) -> (Bytes, Bytes) {
     let end = end.map_or_else(|| state_end(workload), |end| state_key(workload, end));
     (state_key(workload, start), end)
 }
@@ -166,8 +166,8 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_write_wins_and_leaves_when_it_is_flushed() {
-        let mut overlay = Overlay::above(ShardMeta::default(), RequestMemory::default());
+    fn newest_write_wins_until_flushed() {
+        let mut overlay = Overlay::new(ShardMeta::default(), RequestHistory::default());
         overlay.write(Position(1), &batch("w", "a", Some("1")), 2);
         overlay.write(Position(2), &batch("w", "a", Some("2")), 0);
         overlay.write(Position(3), &batch("w", "b", None), 0);
@@ -175,43 +175,43 @@ mod tests {
         let key = state_key("w", b"a");
         assert_eq!(overlay.get(&key), Some(Some("2".into())));
         assert_eq!(overlay.get(&state_key("w", b"b")), Some(None));
-        assert_eq!((overlay.bytes("w"), overlay.bytes_of_all()), (2, 4));
-        assert!(overlay.flushed(Position(1), 10));
+        assert_eq!((overlay.bytes("w"), overlay.total_bytes()), (2, 4));
+        assert!(overlay.evict_flushed(Position(1), 10));
         assert_eq!(overlay.get(&key), Some(Some("2".into())), "a newer write stays");
-        assert!(!overlay.flushed(Position(3), 1), "in steps");
-        assert!(overlay.flushed(Position(3), 10));
+        assert!(!overlay.evict_flushed(Position(3), 1), "in steps");
+        assert!(overlay.evict_flushed(Position(3), 10));
         assert_eq!(overlay.get(&key), None);
         assert!(!overlay.has("w") && overlay.has("v"));
         assert_eq!(overlay.bytes("w"), 2, "its size is that of the whole state");
     }
 
     #[test]
-    fn a_page_holds_one_workload_in_order() {
-        let mut overlay = Overlay::above(ShardMeta::default(), RequestMemory::default());
+    fn page_covers_one_workload() {
+        let mut overlay = Overlay::new(ShardMeta::default(), RequestHistory::default());
         for (position, (workload, key)) in
             [("w", "c"), ("w", "a"), ("wx", "a"), ("v", "z"), ("w", "b")].into_iter().enumerate()
         {
             overlay.write(Position(position as u64 + 1), &batch(workload, key, Some("x")), 2);
         }
-        let (start, end) = span("w", b"", None);
+        let (start, end) = key_range("w", b"", None);
         let keys = |page: Vec<(Bytes, Option<Bytes>)>| {
             page.into_iter().map(|(key, _)| key.slice(2..)).collect::<Vec<Bytes>>()
         };
         assert_eq!(keys(overlay.page(&start, &end, 9)), ["a", "b", "c"]);
         assert_eq!(keys(overlay.page(&start, &end, 2)), ["a", "b"]);
-        let (start, end) = span("w", b"b", Some(b"c"));
+        let (start, end) = key_range("w", b"b", Some(b"c"));
         assert_eq!(keys(overlay.page(&start, &end, 9)), ["b"]);
         assert!(overlay.page(&end, &start, 9).is_empty());
     }
 
     #[test]
-    fn a_batch_is_overtaken_by_writes_of_its_own_rows_alone() {
-        let mut overlay = Overlay::above(ShardMeta::default(), RequestMemory::default());
+    fn conflicts_only_on_own_rows() {
+        let mut overlay = Overlay::new(ShardMeta::default(), RequestHistory::default());
         let own = batch("w", "a", Some("1"));
         overlay.write(Position(1), &own, 2);
         overlay.write(Position(2), &batch("w", "b", Some("1")), 2);
         assert_eq!([0, 1].map(|since| overlay.has_changed(&own, Position(since))), [true, false]);
-        overlay.flushed(Position(1), 10);
+        overlay.evict_flushed(Position(1), 10);
         assert_eq!([0, 1].map(|since| overlay.has_changed(&own, Position(since))), [true, false]);
     }
 }

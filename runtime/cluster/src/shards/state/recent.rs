@@ -1,41 +1,41 @@
-//! The calls of a served shard that somebody may ask for again, and their replies.
+//! A served shard's recent calls that may be retried, and their replies.
 //!
-//! Requests are small and replies are not, so each have a bound of their own. A reply goes with its request,
-//! once that is over; so however many others write meanwhile, the reply to a call that its taker still waits
-//! for is here. Where there is no room for it, it is looked for in the log, and then in the database.
+//! Requests are small and replies are not, so each has its own limit. A reply is dropped once its request has
+//! finished. The reply to a call that the receiving node is still waiting for therefore stays, however many
+//! other calls write. If it does not fit, it is looked up in the log, and then in the database.
 //!
-//! Replies that an owner finds in the log when it begins are those that the last one may not have sent. They are
-//! as many as were under way, and no new call takes their room.
+//! Replies that a new owner finds in the log may not have been sent by the previous owner. Their number is
+//! limited by the calls that were in flight, and new calls never evict them.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use shardloom_sharding::ids::Position;
-use shardloom_sharding::requests::{Past, RequestId, RequestMemory};
+use shardloom_sharding::requests::{RequestHistory, RequestId, RequestStatus};
 
 use super::limits::{RECENT_BYTES_MAX, RECENT_MAX, REQUESTS_MAX};
 
-/// What the owner of a shard remembers of its calls.
+/// The shard owner's record of recent calls.
 #[derive(Debug, Default)]
 pub(crate) struct RecentCalls {
-    requests: RequestMemory,
-    /// By the place of the call's batch, so the oldest comes first.
+    requests: RequestHistory,
+    /// Replies by the position of the call's batch, oldest first.
     replies: BTreeMap<Position, Bytes>,
-    /// Bytes of the replies.
+    /// The total size of `replies`.
     bytes: usize,
-    /// Replies of earlier owners, by the same places.
+    /// Replies from earlier owners, by position.
     inherited: BTreeMap<Position, Bytes>,
 }
 
 impl RecentCalls {
-    /// What comes after these requests, whose replies are in the database, if anywhere.
-    pub(crate) fn after(requests: RequestMemory) -> RecentCalls {
+    /// Starts from `requests`, whose replies are in the database if they were stored at all.
+    pub(crate) fn new(requests: RequestHistory) -> RecentCalls {
         RecentCalls { requests, ..RecentCalls::default() }
     }
 
     /// Adds the newest call.
     pub(crate) fn push(&mut self, request: u128, at: Position, reply: Bytes) {
-        if !self.take_down(request, at) {
+        if !self.record(request, at) {
             return;
         }
         self.bytes += reply.len();
@@ -46,10 +46,10 @@ impl RecentCalls {
         }
     }
 
-    /// Adds a call that an earlier owner has carried out.
+    /// Adds a call that an earlier owner executed.
     pub(crate) fn inherit(&mut self, request: u128, at: Position, reply: &[u8]) {
-        if self.take_down(request, at) {
-            // A slice would keep the whole batch.
+        if self.record(request, at) {
+            // Copy the bytes, because a slice would keep the whole batch alive.
             self.inherited.insert(at, Bytes::copy_from_slice(reply));
         }
         if self.inherited.len() > RECENT_MAX {
@@ -57,24 +57,24 @@ impl RecentCalls {
         }
     }
 
-    /// Notes that a call was carried out; says whether somebody may ask for it.
-    fn take_down(&mut self, request: u128, at: Position) -> bool {
+    /// Records that a call was executed. Returns whether it may still be retried.
+    fn record(&mut self, request: u128, at: Position) -> bool {
         let RecentCalls { requests, replies, bytes, inherited } = self;
         let mut forget = |at: Position| {
             *bytes -= replies.remove(&at).map_or(0, |reply| reply.len());
             inherited.remove(&at);
         };
-        let open = requests.take_down(RequestId(request), at, &mut forget);
+        let open = requests.record(RequestId(request), at, &mut forget);
         requests.shrink(REQUESTS_MAX, &mut forget);
         open
     }
 
-    /// What is known of a request.
-    pub(crate) fn past(&self, request: u128) -> Past {
-        self.requests.past(RequestId(request))
+    /// Returns the known outcome of a request.
+    pub(crate) fn lookup(&self, request: u128) -> RequestStatus {
+        self.requests.status(RequestId(request))
     }
 
-    /// The reply to the call whose batch stands there, if it is here.
+    /// Returns the reply to the call whose batch is at position `at`, if it is in memory.
     pub(crate) fn reply(&self, at: Position) -> Option<&Bytes> {
         self.replies.get(&at).or_else(|| self.inherited.get(&at))
     }
@@ -91,23 +91,23 @@ mod tests {
     }
 
     #[test]
-    fn the_reply_to_an_open_call_stays_however_many_others_write() {
+    fn open_call_keeps_its_reply() {
         let mut recent = RecentCalls::default();
-        let (mut one, mut other) = (OpenRequests::new(1), OpenRequests::new(2));
-        let waiting = one.begin(1);
+        let (mut first, mut second) = (OpenRequests::new(1), OpenRequests::new(2));
+        let waiting = first.begin(1);
         recent.push(waiting.0, Position(1), reply(1));
         for at in 2..20_000 {
-            let id = other.begin(at);
+            let id = second.begin(at);
             recent.push(id.0, Position(at), Bytes::from(vec![0; 1000]));
-            other.end(id);
+            second.end(id);
         }
-        assert_eq!(recent.past(waiting.0), Past::CarriedOut(Position(1)));
+        assert_eq!(recent.lookup(waiting.0), RequestStatus::Executed(Position(1)));
         assert_eq!(recent.reply(Position(1)), Some(&reply(1)));
         assert!(recent.replies.len() <= 2 && recent.bytes <= 1001, "others are over");
     }
 
     #[test]
-    fn replies_take_no_more_room_than_they_may_and_their_calls_stay_known() {
+    fn evicts_replies_but_remembers_calls() {
         let mut recent = RecentCalls::default();
         let mut open = OpenRequests::new(1);
         let many = RECENT_MAX as u64 + 100;
@@ -123,11 +123,11 @@ mod tests {
         assert_eq!(recent.reply(Position(many + 1)), None);
         assert_eq!(recent.reply(Position(many + 3)), Some(&large));
         assert!(recent.bytes <= RECENT_BYTES_MAX);
-        assert!((1..).zip(&ids).all(|(at, id)| recent.past(*id) == Past::CarriedOut(Position(at))));
+        assert!((1..).zip(&ids).all(|(at, id)| recent.lookup(*id) == RequestStatus::Executed(Position(at))));
     }
 
     #[test]
-    fn new_calls_take_no_room_from_replies_that_the_last_owner_may_not_have_sent() {
+    fn new_calls_keep_inherited_replies() {
         let (mut recent, mut open) = (RecentCalls::default(), OpenRequests::new(1));
         let large = Bytes::from(vec![7; 4_000]);
         let ids: Vec<RequestId> = (1..=400).map(|now| open.begin(now)).collect();

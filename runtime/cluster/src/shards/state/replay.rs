@@ -1,4 +1,5 @@
-//! Makes the state of a shard that begins to be served: what the log holds beyond the database goes on top of it.
+//! Builds the state of a shard that is about to be served, by replaying its unflushed log entries on top of
+//! the database.
 
 use std::sync::Arc;
 
@@ -7,49 +8,46 @@ use shardloom_sharding::ids::{Position, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use tokio::sync::{mpsc, watch};
 
-use super::db::{Current, StateDb};
+use super::db::{CurrentCopy, StateDb};
 use super::error::StateError;
 use super::limits::FOLD_BYTES_MAX;
 use super::overlay::Overlay;
 use super::served::{ServedState, Submission};
 use super::unflushed::Unflushed;
-use crate::shards::log_entries::LogReader;
+use crate::shards::log_entries::ShardLogReader;
 
-/// What a state is made from.
+/// The dependencies for building a served state.
 #[derive(Clone, Debug)]
-pub(crate) struct Replay {
+pub(crate) struct Replayer {
     pub(crate) db: Arc<StateDb>,
-    pub(crate) log: LogReader,
+    pub(crate) log: ShardLogReader,
     pub(crate) unflushed: Arc<Unflushed>,
     pub(crate) submit: mpsc::Sender<Submission>,
 }
 
-/// A state, and the sender of its commits.
-pub(crate) type Opened = (ServedState, watch::Sender<Position>);
+/// A served state, and the sender for its commit position.
+pub(crate) type ReplayedState = (ServedState, watch::Sender<Position>);
 
-impl Replay {
-    /// Makes the state of a shard whose log ends at `last`. Blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The log or the database cannot be read.
-    pub(crate) fn open(&self, at: ShardEpoch, last: Position) -> Result<Opened, StateError> {
+impl Replayer {
+    /// Builds the state of a shard whose log ends at `last`. Blocks on disk I/O.
+    pub(crate) fn open(&self, at: ShardEpoch, last: Position) -> Result<ReplayedState, StateError> {
         let shard = at.shard;
         if self.db.is_damaged(shard) {
-            // The protocol lets it be served only after an operator's repair.
+            // The protocol serves a damaged shard only after an operator's repair.
             self.db.accept(shard)?;
         }
-        let (mut current, mut overlay) = self.begin(shard)?;
+        let (mut current, mut overlay) = self.load_base(shard)?;
         let mut next = current.meta.applied.position.next();
         while next <= last {
             let entries = self.log.read(shard, next, last, FOLD_BYTES_MAX)?;
             if entries.first().is_none_or(|entry| entry.at.position != next) {
-                // Flushed meanwhile and given up by the log: then the database has it.
-                let (newer, anew) = self.begin(shard)?;
+                // The entries may have been flushed and purged in the meantime, in which case the database
+                // has them.
+                let (newer, fresh_overlay) = self.load_base(shard)?;
                 if newer.copy == current.copy && newer.meta.applied <= current.meta.applied {
                     return Err(StateError::Gap { shard, position: next });
                 }
-                (current, overlay) = (newer, anew);
+                (current, overlay) = (newer, fresh_overlay);
                 next = current.meta.applied.position.next();
                 continue;
             }
@@ -70,12 +68,12 @@ impl Replay {
         Ok(ServedState::new(at, (db, current.copy, unflushed), (submit, self.log.clone()), overlay, last))
     }
 
-    /// What the database holds, and nothing on top of it.
-    fn begin(&self, shard: ShardId) -> Result<(Current, Overlay), StateError> {
+    /// Returns the database's current copy and an empty overlay.
+    fn load_base(&self, shard: ShardId) -> Result<(CurrentCopy, Overlay), StateError> {
         let current = self.db.current(shard);
-        // Read later, so it may know more than that: what the log says of the same calls changes nothing.
+        // This later read may include newer requests. Replaying the same calls from the log is harmless.
         let requests = self.db.requests(&current)?;
-        let overlay = Overlay::above(current.meta.clone(), requests);
+        let overlay = Overlay::new(current.meta.clone(), requests);
         Ok((current, overlay))
     }
 }

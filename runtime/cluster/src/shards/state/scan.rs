@@ -1,39 +1,36 @@
-//! Reads what is on top and what lies below as one, in key order.
+//! Merges the overlay and the database into one scan, in key order.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::limits::SCAN_PAGE_ROWS;
 
-/// Where one scan ends. An answer with fewer rows and fewer bytes than this has all rows to the end of the range.
+/// The limits of one scan. A result below both limits contains all rows to the end of the range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScanLimit {
-    /// Rows, at most.
+    /// The maximum number of rows.
     pub rows: usize,
-    /// Bytes of keys and values: the row that brings them to so many is the last.
+    /// The limit on bytes of keys and values. The row that reaches it is the last one returned.
     pub bytes: usize,
 }
 
-/// Rows with their keys, in order; those on top may be removals.
-type Top = Vec<(Bytes, Option<Bytes>)>;
-type Below = Vec<(Bytes, Bytes)>;
+/// Rows in key order. Overlay rows may be tombstones.
+type OverlayRows = Vec<(Bytes, Option<Bytes>)>;
+type DbRows = Vec<(Bytes, Bytes)>;
 
-/// Merges the pages of two readers; `above` is read first, so that a row which sinks meanwhile is seen once at least.
-///
-/// # Errors
-///
-/// Whatever `below` fails with.
+/// Merges the pages of two readers. `above` is read first, so that a row that is flushed during the scan is
+/// seen at least once.
 pub(crate) fn merge<E>(
     (mut start, end): (Bytes, Bytes),
     limit: ScanLimit,
-    mut above: impl FnMut(&Bytes, &Bytes, usize) -> Result<Top, E>,
-    mut below: impl FnMut(&Bytes, &Bytes, usize) -> Result<Below, E>,
-) -> Result<Below, E> {
+    mut above: impl FnMut(&Bytes, &Bytes, usize) -> Result<OverlayRows, E>,
+    mut below: impl FnMut(&Bytes, &Bytes, usize) -> Result<DbRows, E>,
+) -> Result<DbRows, E> {
     let (mut found, mut bytes) = (Vec::new(), 0);
     let page_rows = SCAN_PAGE_ROWS.min(limit.rows.saturating_add(1));
     while start < end && found.len() < limit.rows {
         let top = above(&start, &end, page_rows)?;
         let under = below(&start, &end, page_rows)?;
-        // A full page says nothing of what comes after its last row.
+        // A full page says nothing about the keys after its last row.
         let last_top = (top.len() == page_rows).then(|| top[page_rows - 1].0.clone());
         let last_under = (under.len() == page_rows).then(|| under[page_rows - 1].0.clone());
         let horizon = [last_top, last_under].into_iter().flatten().min();
@@ -61,15 +58,15 @@ pub(crate) fn merge<E>(
             }
         }
         match horizon {
-            Some(horizon) => start = after(&horizon),
+            Some(horizon) => start = next_key(&horizon),
             None => break,
         }
     }
     Ok(found)
 }
 
-/// The first key after this one.
-pub(crate) fn after(key: &Bytes) -> Bytes {
+/// Returns the smallest key greater than `key`.
+pub(crate) fn next_key(key: &Bytes) -> Bytes {
     let mut next = BytesMut::with_capacity(key.len() + 1);
     next.put_slice(key);
     next.put_u8(0);
@@ -90,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_scan_shows_what_is_on_top_over_what_lies_below(
+        fn overlay_shadows_database(
             top in prop::collection::btree_map(0u16..400, prop::option::of(0u8..9), 0..300),
             under in prop::collection::btree_map(0u16..400, 0u8..9, 0..300),
             start in 0u16..400, end in 0u16..401, rows in 0usize..300,
@@ -129,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_row_that_reaches_the_bytes_is_the_last() {
+    fn scan_stops_at_byte_limit() {
         let rows = vec![(key(1), Bytes::from_static(b"12345")), (key(2), Bytes::from_static(b"1"))];
         let scan = |bytes| {
             let limit = ScanLimit { rows: 9, bytes };

@@ -1,11 +1,11 @@
-//! The state of one shard while this node serves it under one epoch: what is in the database, and on top of
-//! it what is written, committed or not.
+//! The state of one shard while this node serves it in one epoch. It consists of the database, and an overlay
+//! of later writes, committed or not.
 //!
-//! A write is visible to later reads at once, before it is on anybody's disk. What rests on it must not
-//! leave the node before [`ServedState::committed`] has reached it (rule 25). When the shard is not served
-//! any more the top goes, and reading fails.
+//! A write is visible to later reads immediately, before it is on any disk. Results that depend on it must
+//! not leave the node until [`ServedState::committed`] has reached it (rule 25). When the node stops serving
+//! the shard, the overlay is dropped and reads fail.
 
-mod drills;
+mod failpoints;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,53 +14,55 @@ use bytes::Bytes;
 use shardloom_protocol::batch::{BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch};
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
-use shardloom_sharding::requests::Past;
+use shardloom_sharding::requests::RequestStatus;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::db::StateDb;
-use super::error::{NotWritten, StateError};
+use super::error::{BatchWriteError, StateError};
 use super::frozen::FrozenState;
-use super::keys::{Copy, state_key};
-use super::limits::{BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_KEPT_BYTES_MAX, SCAN_PAGE_ROWS, VALUE_BYTES_MAX};
-use super::overlay::{Overlay, span};
-use super::scan::{ScanLimit, after, merge};
+use super::keys::{StateCopy, state_key};
+use super::limits::{
+    BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_STORED_BYTES_MAX, SCAN_PAGE_ROWS, VALUE_BYTES_MAX,
+};
+use super::overlay::{Overlay, key_range};
+use super::scan::{ScanLimit, merge, next_key};
 use super::unflushed::Unflushed;
-use crate::shards::log_entries::LogReader;
+use crate::shards::log_entries::ShardLogReader;
 
-/// A batch on its way to the log.
+/// A batch that is queued for the log.
 #[derive(Clone, Debug)]
 pub(crate) struct Submission {
-    /// The shard, and the epoch under which its call ran.
+    /// The shard, and the epoch in which the call ran.
     pub(crate) at: ShardEpoch,
     /// The encoded batch.
     pub(crate) batch: Arc<[u8]>,
 }
 
-/// The state of a shard that is served. Calls of one workload on the shard must not overlap: whoever writes
-/// is the only one who does.
+/// The state of a served shard. Calls of one workload on the shard must not overlap, so that each workload
+/// has a single writer.
 #[derive(Debug)]
 pub struct ServedState {
     at: ShardEpoch,
-    copy: Copy,
+    copy: StateCopy,
     db: Arc<StateDb>,
     unflushed: Arc<Unflushed>,
     submit: mpsc::Sender<Submission>,
-    log: LogReader,
+    log: ShardLogReader,
     committed: watch::Receiver<Position>,
-    top: Mutex<Top>,
+    inner: Mutex<ServedInner>,
 }
 
 #[derive(Debug)]
-struct Top {
+struct ServedInner {
     overlay: Overlay,
     last: Position,
     served: bool,
-    /// What a test has the next write wait for.
+    /// A failpoint that the next write waits for.
     delay: Option<oneshot::Receiver<()>>,
 }
 
-impl Top {
-    /// Gives a batch the next number and puts it on top.
+impl ServedInner {
+    /// Assigns the next position to a batch, and adds it to the overlay.
     fn add(&mut self, batch: &WriteBatch, growth: i64) -> Position {
         self.last = self.last.next();
         self.overlay.write(self.last, batch, growth);
@@ -69,55 +71,48 @@ impl Top {
 }
 
 impl ServedState {
-    /// Puts what the log has beyond the database on top of it; `last` is the end of the log.
+    /// Creates the state from the database and an overlay of the log entries beyond it. `last` is the end of
+    /// the log.
     pub(crate) fn new(
         at: ShardEpoch,
-        (db, copy, unflushed): (Arc<StateDb>, Copy, Arc<Unflushed>),
-        (submit, log): (mpsc::Sender<Submission>, LogReader),
+        (db, copy, unflushed): (Arc<StateDb>, StateCopy, Arc<Unflushed>),
+        (submit, log): (mpsc::Sender<Submission>, ShardLogReader),
         overlay: Overlay,
         last: Position,
     ) -> (ServedState, watch::Sender<Position>) {
-        // All that the log holds when a shard begins to be served is on a write quorum: its commit rests on
-        // the barrier.
+        // When serving starts, the whole log is on a write quorum, because committing the assignment depends
+        // on the barrier.
         let (sender, committed) = watch::channel(last);
-        let top = Mutex::new(Top { overlay, last, served: true, delay: None });
-        (ServedState { at, copy, db, unflushed, submit, log, committed, top }, sender)
+        let inner = Mutex::new(ServedInner { overlay, last, served: true, delay: None });
+        (ServedState { at, copy, db, unflushed, submit, log, committed, inner }, sender)
     }
 
-    fn top(&self) -> MutexGuard<'_, Top> {
-        self.top.lock().unwrap_or_else(PoisonError::into_inner)
+    fn inner(&self) -> MutexGuard<'_, ServedInner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn served_top(&self) -> Result<MutexGuard<'_, Top>, StateError> {
-        let top = self.top();
-        if top.served { Ok(top) } else { Err(StateError::NotServed) }
+    fn served_inner(&self) -> Result<MutexGuard<'_, ServedInner>, StateError> {
+        let inner = self.inner();
+        if inner.served { Ok(inner) } else { Err(StateError::NotServed) }
     }
 
-    /// The shard, and the epoch under which it is served.
+    /// Returns the shard, and the epoch in which it is served.
     pub fn at(&self) -> ShardEpoch {
         self.at
     }
 
-    /// The value of a key, all earlier writes seen. May block on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The shard is not served any more, or the database fails.
+    /// Returns the value of a key, including all earlier writes. May block on disk I/O.
     pub fn get(&self, workload: &str, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         let key = state_key(workload, key);
-        let top = self.served_top()?.overlay.get(&key);
-        match top {
+        let overlaid = self.served_inner()?.overlay.get(&key);
+        match overlaid {
             Some(value) => Ok(value),
             None => self.db.get(self.copy, &key),
         }
     }
 
-    /// The rows from `start` to before `end`, or to the last, ordered by the bytes of their keys, all earlier
-    /// writes seen. May block on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The shard is not served any more, or the database fails.
+    /// Returns the rows from `start` up to but excluding `end`, or to the last row, in byte order of their
+    /// keys. Includes all earlier writes. May block on disk I/O.
     pub fn scan(
         &self,
         workload: &str,
@@ -126,103 +121,96 @@ impl ServedState {
         limit: ScanLimit,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let name_bytes = state_key(workload, &[]).len();
-        // The names before the keys are the same in all rows, and not the guest's bytes.
+        // Every key has the same workload prefix, which does not count towards the guest's byte limit.
         let limit =
             ScanLimit { bytes: limit.bytes.saturating_add(name_bytes.saturating_mul(limit.rows)), ..limit };
         let rows = merge(
-            span(workload, start, end),
+            key_range(workload, start, end),
             limit,
-            |start, end, rows| Ok(self.served_top()?.overlay.page(start, end, rows)),
+            |start, end, rows| Ok(self.served_inner()?.overlay.page(start, end, rows)),
             |start, end, rows| self.db.page(self.copy, (start, end), rows),
         )?;
         Ok(rows.into_iter().map(|(key, value)| (key.slice(name_bytes..), value)).collect())
     }
 
-    /// Bytes of keys and values of the workload's state on this shard, all writes counted.
+    /// Returns the size of a workload's keys and values on this shard, including all writes.
     pub fn bytes(&self, workload: &str) -> u64 {
-        self.top().overlay.bytes(workload)
+        self.inner().overlay.bytes(workload)
     }
 
-    /// As [`ServedState::bytes`], of all workloads together.
-    pub fn bytes_of_all(&self) -> u64 {
-        self.top().overlay.bytes_of_all()
+    /// Like [`ServedState::bytes`], summed over all workloads.
+    pub fn total_bytes(&self) -> u64 {
+        self.inner().overlay.total_bytes()
     }
 
-    /// The workloads for which a size is recorded.
+    /// Returns the workloads that have a recorded size.
     pub fn workloads(&self) -> Vec<String> {
-        self.top().overlay.workloads()
+        self.inner().overlay.workloads()
     }
 
-    /// Where the newest write stands that was submitted on this shard under this epoch, or else the end of
-    /// the log when it began.
+    /// Returns the position of the newest write submitted in this epoch or, if there is none, the end of the
+    /// log when serving started.
     pub fn last(&self) -> Position {
-        self.top().last
+        self.inner().last
     }
 
-    /// Up to where a write quorum is known to hold the log; closed once the shard is not served any more.
+    /// Returns a watch of the position up to which a write quorum is known to hold the log. It closes when
+    /// the node stops serving the shard.
     pub fn committed(&self) -> watch::Receiver<Position> {
         self.committed.clone()
     }
 
-    /// What earlier attempts to carry out a call have led to. May block on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The shard is not served here under this epoch, or the database fails.
-    pub fn earlier(&self, request: u128) -> Result<Earlier, StateError> {
+    /// Returns the outcome of earlier attempts to execute a call. May block on disk I/O.
+    pub fn prior_outcome(&self, request: u128) -> Result<PriorOutcome, StateError> {
         let (at, reply) = {
-            let recent = &self.served_top()?.overlay.recent;
-            match recent.past(request) {
-                Past::New => return Ok(Earlier::Nothing),
-                Past::Forgotten => return Ok(Earlier::Unknown),
-                Past::CarriedOut(at) => (at, recent.reply(at).cloned()),
+            let recent = &self.served_inner()?.overlay.recent;
+            match recent.lookup(request) {
+                RequestStatus::New => return Ok(PriorOutcome::NotExecuted),
+                RequestStatus::Forgotten => return Ok(PriorOutcome::Unknown),
+                RequestStatus::Executed(at) => (at, recent.reply(at).cloned()),
             }
         };
         if let Some(reply) = reply.or_else(|| self.logged_reply(request, at)) {
-            return Ok(Earlier::of(at, reply));
+            return Ok(PriorOutcome::from_reply(at, reply));
         }
-        let stored = self.db.replies(self.copy)?.into_iter().find(|kept| kept.request == request);
-        Ok(stored.map_or(Earlier::CarriedOut(at), |kept| Earlier::of(kept.position, kept.reply)))
+        let stored = self.db.replies(self.copy)?.into_iter().find(|record| record.request == request);
+        Ok(stored.map_or(PriorOutcome::Executed(at), |record| {
+            PriorOutcome::from_reply(record.position, record.reply)
+        }))
     }
 
-    /// The reply to a call, if the log still has its batch at this place.
+    /// Returns the reply to a call, if the log still has the call's batch at position `at`.
     fn logged_reply(&self, request: u128, at: Position) -> Option<Bytes> {
         let entry = self.log.read(self.at.shard, at, at, BATCH_BYTES_MAX).ok()?.pop()?;
         let LoggedBatch { batch, .. } = LoggedBatch::decode(entry.batch?).ok()?;
         batch.reply.filter(|_| batch.request == request)
     }
 
-    /// Writes a batch: waits until the database and the log can take it, then gives it the next position.
-    /// Later reads see it; it is committed once [`ServedState::committed`] reaches the position.
-    ///
-    /// # Errors
-    ///
-    /// Nothing was written.
+    /// Writes a batch. Waits until the database and the log can accept it, then assigns it the next position.
+    /// Later reads see it, and it is committed once [`ServedState::committed`] reaches that position. On
+    /// error, nothing was written.
     ///
     /// # Cancel safety
     ///
-    /// Dropped before it returns, nothing was written.
-    pub async fn write(&self, batch: &WriteBatch) -> Result<Position, NotWritten> {
-        self.write_when(batch, &|_| true).await
+    /// If the future is dropped before it completes, nothing was written.
+    pub async fn write(&self, batch: &WriteBatch) -> Result<Position, BatchWriteError> {
+        self.write_if(batch, &|_| true).await
     }
 
-    /// As [`ServedState::write`], but only if it may be written at the moment when later reads begin to see
-    /// it. `may` gets the place of the newest write, and must not wait.
-    ///
-    /// # Errors
-    ///
-    /// Nothing was written; [`NotWritten::Overtaken`] if it may not be.
+    /// Like [`ServedState::write`], but writes only if `condition` holds at the moment when the batch would
+    /// become visible. Otherwise fails with [`BatchWriteError::Conflict`]. `condition` receives the position
+    /// of the newest write, and must not block.
     ///
     /// # Cancel safety
     ///
-    /// As [`ServedState::write`].
-    pub async fn write_when(
+    /// Same as [`ServedState::write`].
+    pub async fn write_if(
         &self,
         batch: &WriteBatch,
-        may: &(dyn Fn(Position) -> bool + Send + Sync),
-    ) -> Result<Position, NotWritten> {
-        check(batch)?;
-        let too_large = |reply: &Bytes| reply.len() > REPLY_KEPT_BYTES_MAX;
+        condition: &(dyn Fn(Position) -> bool + Send + Sync),
+    ) -> Result<Position, BatchWriteError> {
+        check_limits(batch)?;
+        let too_large = |reply: &Bytes| reply.len() > REPLY_STORED_BYTES_MAX;
         let shortened;
         let batch = if batch.reply.as_ref().is_some_and(too_large) {
             shortened = WriteBatch { reply: Some(Bytes::new()), ..batch.clone() };
@@ -230,87 +218,91 @@ impl ServedState {
         } else {
             batch
         };
-        // Before it has a number: nothing of it is left then. What frees room may use what is left.
+        // Reject before a position is assigned, so that the batch leaves no trace. A batch that frees space
+        // may use what remains.
         if let Some(full_for) = self.db.space().full_for()
-            && !(self.db.space().takes_removals() && batch.frees(self.growth(batch)?))
+            && !(self.db.space().accepts_removals() && batch.frees_space(self.growth(batch)?))
         {
-            return Err(NotWritten::DiskFull { full_for });
+            return Err(BatchWriteError::DiskFull { full_for });
         }
-        // On a full disk flushes may be stuck, and the removals that get this far are the way out.
+        // On a full disk, flushes may be stuck, and only the removals that get this far can resolve that.
         let bytes = batch.encoded_bytes() as u64;
         if !self.db.space().is_full() && !self.unflushed.admit(self.at.shard, bytes).await {
-            return Err(NotWritten::Backlog);
+            return Err(BatchWriteError::Backlog);
         }
-        let delay = self.top().delay.take();
+        let delay = self.inner().delay.take();
         if let Some(delay) = delay {
             let _ = delay.await;
         }
-        let permit = self.submit.reserve().await.map_err(|_| NotWritten::NotServed)?;
+        let permit = self.submit.reserve().await.map_err(|_| BatchWriteError::NotServed)?;
         loop {
             let seen = self.last();
             let growth = self.growth(batch)?;
             let submission = self.submission(batch, growth)?;
-            let mut top = self.served_top().map_err(|_| NotWritten::NotServed)?;
-            if !may(top.last) {
-                drop(top);
+            let mut inner = self.served_inner().map_err(|_| BatchWriteError::NotServed)?;
+            if !condition(inner.last) {
+                drop(inner);
                 self.unflushed.refund(self.at.shard, bytes);
-                return Err(NotWritten::Overtaken);
+                return Err(BatchWriteError::Conflict);
             }
-            // Else the growth is against rows that are others by now: it is looked up again.
-            if !top.overlay.has_changed(batch, seen) {
-                let position = top.add(batch, growth);
-                // Under the lock, so that the log gets the batches in the order of their numbers.
+            // If the rows have changed, the growth is stale, so compute it again.
+            if !inner.overlay.has_changed(batch, seen) {
+                let position = inner.add(batch, growth);
+                // Send under the lock, so that the log receives batches in position order.
                 permit.send(submission);
                 return Ok(position);
             }
         }
     }
 
-    fn submission(&self, batch: &WriteBatch, growth: i64) -> Result<Submission, NotWritten> {
+    fn submission(&self, batch: &WriteBatch, growth: i64) -> Result<Submission, BatchWriteError> {
         let encoded = batch.encode(growth).map_err(|error| match error {
             BatchError::TooLong { what, bytes } => {
-                NotWritten::TooLarge { what, bytes, bytes_max: WORKLOAD_BYTES_MAX }
+                BatchWriteError::TooLarge { what, bytes, bytes_max: WORKLOAD_BYTES_MAX }
             }
-            _ => NotWritten::NotServed,
+            _ => BatchWriteError::NotServed,
         })?;
         Ok(Submission { at: self.at, batch: Arc::from(&encoded[..]) })
     }
 
-    /// Counts what a workload keeps. Where another size is recorded, which builds have done whose calls of
-    /// one workload overlapped, the log is told the difference.
-    ///
-    /// # Errors
-    ///
-    /// Nothing was written; [`NotWritten::Overtaken`] if the workload wrote meanwhile.
+    /// Recomputes the size of a workload's state, and logs a correction if the recorded size differs. Builds
+    /// that let a workload's calls overlap have recorded wrong sizes. Fails with
+    /// [`BatchWriteError::Conflict`] if the workload wrote in the meantime. On error, nothing was written.
     ///
     /// # Cancel safety
     ///
-    /// As [`ServedState::write`].
-    pub async fn recount(&self, workload: &str) -> Result<(), NotWritten> {
-        let written = self.top().overlay.written(workload);
+    /// Same as [`ServedState::write`].
+    pub async fn recount(&self, workload: &str) -> Result<(), BatchWriteError> {
+        let written = self.inner().overlay.written(workload);
         let counted = self.count(workload).await?;
-        let permit = self.submit.reserve().await.map_err(|_| NotWritten::NotServed)?;
-        let mut top = self.served_top().map_err(|_| NotWritten::NotServed)?;
-        if top.overlay.written(workload) != written {
-            return Err(NotWritten::Overtaken);
+        let permit = self.submit.reserve().await.map_err(|_| BatchWriteError::NotServed)?;
+        let mut inner = self.served_inner().map_err(|_| BatchWriteError::NotServed)?;
+        if inner.overlay.written(workload) != written {
+            return Err(BatchWriteError::Conflict);
         }
-        let growth = counted as i64 - top.overlay.bytes(workload) as i64;
+        let growth = counted as i64 - inner.overlay.bytes(workload) as i64;
         if growth != 0 {
-            permit.send(self.record_growth(&mut top, workload, growth)?);
+            permit.send(self.record_growth(&mut inner, workload, growth)?);
         }
         Ok(())
     }
 
-    /// Changes the size that is recorded for a workload, and no row. The log must get what it returns.
-    fn record_growth(&self, top: &mut Top, workload: &str, growth: i64) -> Result<Submission, NotWritten> {
+    /// Adjusts a workload's recorded size without changing any row. The caller must send the result to the
+    /// log.
+    fn record_growth(
+        &self,
+        inner: &mut ServedInner,
+        workload: &str,
+        growth: i64,
+    ) -> Result<Submission, BatchWriteError> {
         let (workload, changes) = (workload.to_owned(), Vec::new());
         let batch = WriteBatch { request: 0, workload, changes, reply: None, idempotency: None };
         let submission = self.submission(&batch, growth)?;
-        top.add(&batch, growth);
+        inner.add(&batch, growth);
         Ok(submission)
     }
 
-    /// Bytes of all keys and values of a workload, looked at one by one.
+    /// Returns the size of a workload's keys and values by scanning all of its rows.
     async fn count(&self, workload: &str) -> Result<u64, StateError> {
         let (mut bytes, mut start) = (0, Bytes::new());
         let limit = ScanLimit { rows: SCAN_PAGE_ROWS, bytes: usize::MAX };
@@ -318,14 +310,14 @@ impl ServedState {
             let rows = self.scan(workload, &start, None, limit)?;
             bytes += rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
             match rows.last() {
-                Some((last, _)) => start = after(last),
+                Some((last, _)) => start = next_key(last),
                 None => return Ok(bytes),
             }
             tokio::task::yield_now().await;
         }
     }
 
-    /// By how many bytes the batch makes the workload's state larger.
+    /// Returns the number of bytes by which the batch grows the workload's state.
     fn growth(&self, batch: &WriteBatch) -> Result<i64, StateError> {
         let mut growth = 0_i64;
         let mut before: BTreeMap<&[u8], Option<usize>> = BTreeMap::new();
@@ -346,79 +338,73 @@ impl ServedState {
 
     fn old_bytes(&self, workload: &str, key: &[u8]) -> Result<Option<usize>, StateError> {
         let key = state_key(workload, key);
-        let top = self.served_top()?.overlay.get(&key);
-        match top {
+        let overlaid = self.served_inner()?.overlay.get(&key);
+        match overlaid {
             Some(value) => Ok(value.map(|value| value.len())),
             None => self.db.value_bytes(self.copy, &key),
         }
     }
 
-    /// The state of all workloads as it is now, written or not committed yet; it stays so while calls go on.
-    ///
-    /// # Errors
-    ///
-    /// The shard is not served any more.
-    ///
-    /// # Cancel safety
-    ///
-    /// Nothing is lost.
+    /// Returns a snapshot of all workloads' state, including uncommitted writes. Later calls do not affect
+    /// it. Cancel safe.
     pub async fn freeze(&self) -> Result<FrozenState, StateError> {
-        // What a flush moves meanwhile from the top into the database must not be missed.
+        // Hold off flushes, so that no row is missed while it moves from the overlay to the database.
         let hold = self.unflushed.hold(self.at.shard).await;
-        let top = self.served_top()?;
-        // The log of a served shard ends with an entry of this epoch: its barrier, or one after it.
-        let tail = Tail { stamp: self.at.epoch, position: top.last };
-        let rows = top.overlay.rows();
-        drop(top);
+        let inner = self.served_inner()?;
+        // The log of a served shard ends with an entry of this epoch, which is its barrier or a later entry.
+        let tail = Tail { stamp: self.at.epoch, position: inner.last };
+        let rows = inner.overlay.rows();
+        drop(inner);
         Ok(FrozenState::new(tail, (self.db.clone(), self.copy), rows, hold))
     }
 
-    /// The database has everything up to here by now, in this copy.
-    pub(crate) fn flushed(&self, copy: Copy, upto: Position) {
+    /// Drops the overlay's writes up to `upto`, which `copy` in the database now contains.
+    pub(crate) fn flushed(&self, copy: StateCopy, upto: Position) {
         if copy != self.copy {
             return;
         }
-        // In steps, so that no call waits for long.
-        while !self.top().overlay.flushed(upto, FORGOTTEN_AT_ONCE) {}
+        // Drop them in chunks, so that no call waits long for the lock.
+        while !self.inner().overlay.evict_flushed(upto, OVERLAY_TRIM_CHUNK) {}
     }
 
-    /// Ends it: what was written on top may never have been.
-    pub(crate) fn end(&self) {
+    /// Stops serving, and discards the overlay, whose writes may never commit.
+    pub(crate) fn stop(&self) {
         let overlay = {
-            let mut top = self.top();
-            top.served = false;
-            std::mem::replace(&mut top.overlay, Overlay::above(Default::default(), Default::default()))
+            let mut inner = self.inner();
+            inner.served = false;
+            std::mem::replace(&mut inner.overlay, Overlay::new(Default::default(), Default::default()))
         };
         drop(overlay);
     }
 }
 
-/// What earlier attempts to carry out a call have led to.
+/// The outcome of earlier attempts to execute a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Earlier {
-    /// Nothing: it can be carried out.
-    Nothing,
-    /// It was carried out, by the batch at this place, with this reply.
+pub enum PriorOutcome {
+    /// The call has not been executed, so it can run now.
+    NotExecuted,
+    /// The call was executed by the batch at this position, with this reply.
     Replied(Position, Bytes),
-    /// It was carried out, and its reply is not kept: it was too large, or there were too many.
-    CarriedOut(Position),
-    /// Nobody can tell: it was asked for so late that it may have been forgotten.
+    /// The call was executed, but its reply was not retained, because it was too large or there were too
+    /// many.
+    Executed(Position),
+    /// The retry is so late that the record of the call may have been dropped.
     Unknown,
 }
 
-impl Earlier {
-    /// Of a reply that was too large only is kept that it was given.
-    fn of(at: Position, reply: Bytes) -> Earlier {
-        if reply.is_empty() { Earlier::CarriedOut(at) } else { Earlier::Replied(at, reply) }
+impl PriorOutcome {
+    /// An oversized reply is stored as an empty one, which shows only that the call was executed.
+    fn from_reply(at: Position, reply: Bytes) -> PriorOutcome {
+        if reply.is_empty() { PriorOutcome::Executed(at) } else { PriorOutcome::Replied(at, reply) }
     }
 }
 
-/// Writes that leave the top under one hold of its lock.
-const FORGOTTEN_AT_ONCE: usize = 256;
+/// The number of flushed writes to drop from the overlay per acquisition of its lock.
+const OVERLAY_TRIM_CHUNK: usize = 256;
 
-fn check(batch: &WriteBatch) -> Result<(), NotWritten> {
+fn check_limits(batch: &WriteBatch) -> Result<(), BatchWriteError> {
     let within = |what, bytes, bytes_max| {
-        if bytes > bytes_max { Err(NotWritten::TooLarge { what, bytes, bytes_max }) } else { Ok(()) }
+        if bytes > bytes_max { Err(BatchWriteError::TooLarge { what, bytes, bytes_max }) } else { Ok(()) }
     };
     for change in &batch.changes {
         within("a key", change.key.len(), KEY_BYTES_MAX)?;
@@ -426,6 +412,6 @@ fn check(batch: &WriteBatch) -> Result<(), NotWritten> {
     }
     let reply = batch.reply.as_ref().map_or(0, Bytes::len);
     // A reply that is too large is not logged, so it does not count.
-    let bytes = batch.encoded_bytes() - if reply > REPLY_KEPT_BYTES_MAX { reply } else { 0 };
+    let bytes = batch.encoded_bytes() - if reply > REPLY_STORED_BYTES_MAX { reply } else { 0 };
     within("a batch of writes", bytes, BATCH_BYTES_MAX)
 }

@@ -1,4 +1,4 @@
-//! The states of all shards that this node serves now.
+//! The states of all shards that this node currently serves.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,24 +7,24 @@ use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use tokio::sync::watch;
 
-use super::backlog::BacklogFigures;
+use super::backlog::BacklogStats;
 use super::error::StateError;
-use super::flush_counts::{FlushCounts, FlushFigures};
-use super::keys::Copy;
+use super::flush_counts::{FlushCounts, FlushStats};
+use super::keys::StateCopy;
 use super::served::ServedState;
 use super::unflushed::Unflushed;
 
 #[derive(Debug)]
-struct Row {
+struct ServedEntry {
     state: Arc<ServedState>,
     committed: watch::Sender<Position>,
-    /// Up to where the log has confirmed what the state numbered.
+    /// The last position that the log has confirmed, of those that the state assigned.
     sequenced: Position,
-    /// Up to where it is committed, while a test keeps that from those who wait.
+    /// The commit position, while a test withholds it from waiters.
     withheld: Option<Position>,
 }
 
-impl Row {
+impl ServedEntry {
     fn commit(&mut self, position: Position) {
         if let Some(withheld) = &mut self.withheld {
             *withheld = position.max(*withheld);
@@ -38,65 +38,63 @@ impl Row {
     }
 }
 
-/// The states of all shards that this node serves now; the protocol's shell changes it, calls look theirs up.
+/// The states of all shards that this node currently serves. The protocol's shell updates the table, and
+/// calls look up their shard in it.
 #[derive(Debug, Default)]
-pub struct States {
-    rows: Mutex<BTreeMap<ShardId, Row>>,
+pub struct ServedStates {
+    rows: Mutex<BTreeMap<ShardId, ServedEntry>>,
     flushes: FlushCounts,
     unflushed: Arc<Unflushed>,
 }
 
-impl States {
-    pub(crate) fn new(unflushed: Arc<Unflushed>) -> States {
-        States { unflushed, ..States::default() }
+impl ServedStates {
+    pub(crate) fn new(unflushed: Arc<Unflushed>) -> ServedStates {
+        ServedStates { unflushed, ..ServedStates::default() }
     }
 
-    /// How far the database is behind this node's writes.
-    pub fn backlog_figures(&self) -> BacklogFigures {
-        self.unflushed.backlog_figures()
+    /// Returns how far the database lags behind this node's writes.
+    pub fn backlog_stats(&self) -> BacklogStats {
+        self.unflushed.backlog_stats()
     }
 
-    fn rows(&self) -> MutexGuard<'_, BTreeMap<ShardId, Row>> {
+    fn rows(&self) -> MutexGuard<'_, BTreeMap<ShardId, ServedEntry>> {
         self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The state of a shard under an epoch, if it is served here under just that.
+    /// Returns the state of a shard, if this node serves it in exactly this epoch.
     pub fn open(&self, shard: ShardId, epoch: Epoch) -> Option<Arc<ServedState>> {
         let rows = self.rows();
         rows.get(&shard).filter(|row| row.state.at().epoch == epoch).map(|row| row.state.clone())
     }
 
-    /// What flushing has done so far.
-    pub fn flush_figures(&self) -> FlushFigures {
-        self.flushes.figures()
+    /// Returns the cumulative flush statistics.
+    pub fn flush_stats(&self) -> FlushStats {
+        self.flushes.stats()
     }
 
-    /// Where flushing is counted.
+    /// Returns the flush counters.
     pub(crate) fn flushes(&self) -> &FlushCounts {
         &self.flushes
     }
 
     pub(crate) fn start(&self, state: ServedState, committed: watch::Sender<Position>) {
         let (shard, sequenced) = (state.at().shard, state.last());
-        let row = Row { state: Arc::new(state), committed, sequenced, withheld: None };
+        let row = ServedEntry { state: Arc::new(state), committed, sequenced, withheld: None };
         if let Some(old) = self.rows().insert(shard, row) {
-            old.state.end();
+            old.state.stop();
         }
     }
 
     pub(crate) fn stop(&self, shard: ShardId) {
         let row = self.rows().remove(&shard);
         if let Some(row) = row {
-            row.state.end();
+            row.state.stop();
         }
     }
 
-    /// The log has given a batch its place: the one that the state had given it.
-    ///
-    /// # Errors
-    ///
-    /// It is another.
-    pub(crate) fn sequenced(&self, at: ShardEpoch, found: Position) -> Result<(), StateError> {
+    /// Records the position that the log assigned to a batch. Fails if it differs from the position that the
+    /// state assigned.
+    pub(crate) fn record_sequenced(&self, at: ShardEpoch, found: Position) -> Result<(), StateError> {
         let mut rows = self.rows();
         let Some(row) = rows.get_mut(&at.shard).filter(|row| row.state.at() == at) else { return Ok(()) };
         let expected = row.sequenced.next();
@@ -107,15 +105,15 @@ impl States {
         Ok(())
     }
 
-    /// A write quorum holds the log up to here.
-    pub(crate) fn committed(&self, at: ShardEpoch, position: Position) {
+    /// Records that a write quorum holds the log up to `position`.
+    pub(crate) fn record_committed(&self, at: ShardEpoch, position: Position) {
         if let Some(row) = self.rows().get_mut(&at.shard).filter(|row| row.state.at() == at) {
             row.commit(position);
         }
     }
 
-    /// For tests: tells nobody of a shard's commits, as if its replicas were slow, or tells of all of them.
-    /// It lasts for one epoch at most.
+    /// For tests: withholds a shard's commits from waiters, as if its replicas were slow, or releases all of
+    /// them. The effect ends with the epoch.
     pub fn withhold_commits(&self, shard: ShardId, withheld: bool) {
         if let Some(row) = self.rows().get_mut(&shard) {
             let upto = row.withheld.take().unwrap_or_default();
@@ -124,8 +122,8 @@ impl States {
         }
     }
 
-    /// The database has a copy of a shard's state up to here.
-    pub(crate) fn flushed(&self, copy: Copy, upto: Position) {
+    /// Records that the database has flushed `copy` up to `upto`.
+    pub(crate) fn record_flushed(&self, copy: StateCopy, upto: Position) {
         let state = self.rows().get(&copy.shard).map(|row| row.state.clone());
         if let Some(state) = state {
             state.flushed(copy, upto);

@@ -1,4 +1,4 @@
-//! What is not in the database yet, shard by shard, and whose flush is held off.
+//! Tracks the writes of each shard that are not yet in the database, and the shards whose flush is on hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,81 +7,81 @@ use std::time::Instant;
 use shardloom_sharding::ids::{Position, ShardId};
 use tokio::sync::{Notify, watch};
 
-use super::backlog::{BacklogFigures, WriterQueue};
-use super::keys::Copy;
+use super::backlog::{BacklogStats, WriterQueue};
+use super::keys::StateCopy;
 use super::limits::StateOptions;
 
-/// How far one shard's state is behind its log.
+/// The lag of one shard's state behind its log.
 #[derive(Clone, Copy, Debug, Default)]
-struct Behind {
-    /// Up to where the state may follow.
+struct ShardLag {
+    /// The position up to which the log may be flushed.
     upto: Position,
-    /// What was logged since the last flush, in bytes.
+    /// The bytes logged since the last flush.
     bytes: u64,
-    /// The part of that which was written on this node, as the shard's owner.
+    /// The part of `bytes` that this node wrote as the shard's owner.
     owned_bytes: u64,
-    /// What that removes, in bytes.
+    /// The bytes of state that the unflushed entries remove.
     freed_bytes: u64,
-    /// The last entry that removes something, once that is worth a flush: the disk gets its room back by it.
+    /// The last entry that removes data, once enough is removed to justify a flush. Flushing it reclaims disk
+    /// space.
     frees_upto: Position,
 }
 
-impl Behind {
+impl ShardLag {
     fn is_large(&self, options: &StateOptions) -> bool {
         self.bytes >= options.flush_bytes || self.frees_upto > Position(0)
     }
 }
 
 #[derive(Debug, Default)]
-struct Noted {
-    shards: BTreeMap<ShardId, Behind>,
+struct UnflushedInner {
+    shards: BTreeMap<ShardId, ShardLag>,
     bytes: u64,
     /// The sum of all `owned_bytes` in `shards` and `flushing`.
     owned_bytes: u64,
-    /// Since when something is behind.
+    /// The time since which there have been unflushed writes.
     since: Option<Instant>,
     held: BTreeMap<ShardId, u32>,
     /// The shards of the current round, each with its owned bytes that are not stored yet.
     flushing: BTreeMap<ShardId, u64>,
-    /// Whose state was replaced or given up since the round under way began: what the round knows is about what was there before.
+    /// The shards whose state was replaced or dropped since the current round started. The round's
+    /// information about them is stale.
     replaced: BTreeSet<ShardId>,
-    garbage: BTreeSet<Copy>,
+    garbage: BTreeSet<StateCopy>,
 }
 
-/// What is to be flushed and deleted; a cheap note on every write, no more.
+/// Tracks the data to flush and to delete. Each write only does a little cheap bookkeeping here.
 #[derive(Debug, Default)]
 pub(crate) struct Unflushed {
     options: StateOptions,
-    noted: Mutex<Noted>,
+    inner: Mutex<UnflushedInner>,
     wake: Notify,
     rounds: watch::Sender<u64>,
     writers: WriterQueue,
 }
 
-/// What there is to do now.
+/// The flusher's next action.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Due {
-    /// Flush these shards up to there; to be [ended](Unflushed::flushed).
+pub(crate) enum FlushAction {
+    /// Flush each shard up to its position, then call [`Unflushed::finish_round`].
     Flush(Vec<(ShardId, Position)>),
     /// Delete the rows of these copies.
-    Delete(Vec<Copy>),
-    /// Nothing before that moment, or before somebody wakes.
-    Nothing(Option<Instant>),
+    Delete(Vec<StateCopy>),
+    /// Wait until this time, or until woken.
+    Wait(Option<Instant>),
 }
 
 impl Unflushed {
-    /// Nothing is behind yet.
     pub(crate) fn new(options: StateOptions) -> Unflushed {
         Unflushed { options, ..Unflushed::default() }
     }
 
-    /// The bounds that it keeps to.
     pub(crate) fn options(&self) -> &StateOptions {
         &self.options
     }
 
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn inner(&self) -> MutexGuard<'_, UnflushedInner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a write to an owned shard, once the backlog is below its limit. Returns false if it stays above
@@ -92,177 +92,176 @@ impl Unflushed {
     /// Cancel safe. If the caller does not write after all, the bytes count until the shard's next flush.
     pub(crate) async fn admit(&self, shard: ShardId, bytes: u64) -> bool {
         let reserve = || {
-            let mut noted = self.noted();
-            if noted.is_backlogged(&self.options) {
+            let mut inner = self.inner();
+            if inner.is_backlogged(&self.options) {
                 self.wake.notify_one();
                 return false;
             }
-            noted.owned_bytes += bytes;
-            noted.shards.entry(shard).or_default().owned_bytes += bytes;
+            inner.owned_bytes += bytes;
+            inner.shards.entry(shard).or_default().owned_bytes += bytes;
             true
         };
         // Boxed, because waiting is rare and would enlarge the future of every write.
         reserve() || Box::pin(self.writers.wait(self.options.backlog_wait, reserve)).await
     }
 
-    /// Takes back an admitted write that its caller will retry, so that it counts only once.
+    /// Reverts the accounting of an admitted write that its caller will retry, so that it counts only once.
     pub(crate) fn refund(&self, shard: ShardId, bytes: u64) {
-        let mut noted = self.noted();
-        let Some(behind) = noted.shards.get_mut(&shard) else { return };
-        let bytes = bytes.min(behind.owned_bytes);
-        behind.owned_bytes -= bytes;
-        noted.owned_bytes -= bytes;
+        let mut inner = self.inner();
+        let Some(lag) = inner.shards.get_mut(&shard) else { return };
+        let bytes = bytes.min(lag.owned_bytes);
+        lag.owned_bytes -= bytes;
+        inner.owned_bytes -= bytes;
         self.writers.wake();
     }
 
-    /// The current round has stored this many more bytes of a shard's log.
-    pub(crate) fn stored(&self, shard: ShardId, bytes: u64) {
-        let mut noted = self.noted();
-        let Some(left) = noted.flushing.get_mut(&shard) else { return };
-        let bytes = bytes.min(*left);
-        *left -= bytes;
-        noted.owned_bytes -= bytes;
+    /// Records that the current round has stored `bytes` more of a shard's log.
+    pub(crate) fn record_stored(&self, shard: ShardId, bytes: u64) {
+        let mut inner = self.inner();
+        let Some(remaining) = inner.flushing.get_mut(&shard) else { return };
+        let bytes = bytes.min(*remaining);
+        *remaining -= bytes;
+        inner.owned_bytes -= bytes;
         self.writers.wake();
     }
 
-    pub(crate) fn backlog_figures(&self) -> BacklogFigures {
-        let bytes = self.noted().backlog_bytes();
-        self.writers.figures(bytes)
+    pub(crate) fn backlog_stats(&self) -> BacklogStats {
+        let bytes = self.inner().backlog_bytes();
+        self.writers.stats(bytes)
     }
 
-    /// A shard's log has grown.
-    pub(crate) fn logged(&self, shard: ShardId, bytes: u64) {
-        let mut noted = self.noted();
-        noted.bytes += bytes;
-        let behind = noted.shards.entry(shard).or_default();
-        behind.bytes += bytes;
-        let large =
-            behind.bytes >= self.options.flush_bytes && behind.bytes - bytes < self.options.flush_bytes;
-        let full = noted.bytes >= self.options.flush_total_bytes
-            && noted.bytes - bytes < self.options.flush_total_bytes;
-        let first = noted.begin();
-        drop(noted);
+    /// Records that a shard's log has grown.
+    pub(crate) fn record_logged(&self, shard: ShardId, bytes: u64) {
+        let mut inner = self.inner();
+        inner.bytes += bytes;
+        let lag = inner.shards.entry(shard).or_default();
+        lag.bytes += bytes;
+        let large = lag.bytes >= self.options.flush_bytes && lag.bytes - bytes < self.options.flush_bytes;
+        let full = inner.bytes >= self.options.flush_total_bytes
+            && inner.bytes - bytes < self.options.flush_total_bytes;
+        let first = inner.start_timer();
+        drop(inner);
         if first || large || full {
             self.wake.notify_one();
         }
     }
 
-    /// The entry of a shard's log at this place removes so many bytes of its state.
-    pub(crate) fn frees(&self, shard: ShardId, at: Position, bytes: u64) {
-        let mut noted = self.noted();
-        let behind = noted.shards.entry(shard).or_default();
-        behind.freed_bytes += bytes;
-        if behind.freed_bytes >= self.options.flush_bytes {
-            behind.frees_upto = at;
+    /// Records that the log entry at position `at` removes `bytes` of the shard's state.
+    pub(crate) fn record_freed(&self, shard: ShardId, at: Position, bytes: u64) {
+        let mut inner = self.inner();
+        let lag = inner.shards.entry(shard).or_default();
+        lag.freed_bytes += bytes;
+        if lag.freed_bytes >= self.options.flush_bytes {
+            lag.frees_upto = at;
         }
     }
 
-    /// A shard's state may follow its log up to here.
-    pub(crate) fn applied(&self, shard: ShardId, upto: Position) {
-        let mut noted = self.noted();
-        let behind = noted.shards.entry(shard).or_default();
-        behind.upto = upto.max(behind.upto);
-        let frees = behind.frees_upto > Position(0);
-        let first = noted.begin();
-        drop(noted);
+    /// Records that a shard's log may be flushed up to `upto`.
+    pub(crate) fn record_applied(&self, shard: ShardId, upto: Position) {
+        let mut inner = self.inner();
+        let lag = inner.shards.entry(shard).or_default();
+        lag.upto = upto.max(lag.upto);
+        let frees = lag.frees_upto > Position(0);
+        let first = inner.start_timer();
+        drop(inner);
         if first || frees {
             self.wake.notify_one();
         }
     }
 
-    /// A shard's state is about to be replaced, or given up: said before it is, so that whoever meets the new one knows.
-    pub(crate) fn replaced(&self, shard: ShardId) {
-        let mut noted = self.noted();
-        noted.replaced.insert(shard);
-        if let Some(behind) = noted.shards.remove(&shard) {
-            noted.bytes -= behind.bytes;
-            noted.owned_bytes -= behind.owned_bytes;
+    /// Marks a shard's state as replaced or dropped. Call this before the change, so that anyone who sees the
+    /// new state also sees the mark.
+    pub(crate) fn mark_replaced(&self, shard: ShardId) {
+        let mut inner = self.inner();
+        inner.replaced.insert(shard);
+        if let Some(lag) = inner.shards.remove(&shard) {
+            inner.bytes -= lag.bytes;
+            inner.owned_bytes -= lag.owned_bytes;
             self.writers.wake();
         }
     }
 
-    /// Whether that was said since the round under way began.
+    /// Returns whether the shard was marked as replaced since the current round started.
     pub(crate) fn was_replaced(&self, shard: ShardId) -> bool {
-        self.noted().replaced.contains(&shard)
+        self.inner().replaced.contains(&shard)
     }
 
-    /// The rows of a copy are to go, once everything submitted to the write-ahead log before is durable.
-    pub(crate) fn delete(&self, copies: impl IntoIterator<Item = Copy>) {
-        self.noted().garbage.extend(copies);
+    /// Schedules the rows of these copies for deletion, once everything submitted to the write-ahead log so
+    /// far is durable.
+    pub(crate) fn delete(&self, copies: impl IntoIterator<Item = StateCopy>) {
+        self.inner().garbage.extend(copies);
         self.wake.notify_one();
     }
 
-    /// The rows of a copy are gone.
-    pub(crate) fn deleted(&self, copy: Copy) {
-        self.noted().garbage.remove(&copy);
+    /// Records that the rows of a copy have been deleted.
+    pub(crate) fn record_deleted(&self, copy: StateCopy) {
+        self.inner().garbage.remove(&copy);
     }
 
-    /// What there is to do.
-    pub(crate) fn due(&self, now: Instant) -> Due {
-        let mut noted = self.noted();
-        let late = noted.since.is_some_and(|since| now >= since + self.options.flush_every);
-        let all = late || noted.bytes >= self.options.flush_total_bytes || noted.is_backlogged(&self.options);
-        let Noted { shards, held, .. } = &*noted;
-        let is_due = |(shard, behind): &(&ShardId, &Behind)| {
-            (all || behind.is_large(&self.options)) && behind.upto > Position(0) && !held.contains_key(shard)
+    /// Returns the flusher's next action.
+    pub(crate) fn next_action(&self, now: Instant) -> FlushAction {
+        let mut inner = self.inner();
+        let late = inner.since.is_some_and(|since| now >= since + self.options.flush_every);
+        let all = late || inner.bytes >= self.options.flush_total_bytes || inner.is_backlogged(&self.options);
+        let UnflushedInner { shards, held, .. } = &*inner;
+        let is_due = |(shard, lag): &(&ShardId, &ShardLag)| {
+            (all || lag.is_large(&self.options)) && lag.upto > Position(0) && !held.contains_key(shard)
         };
-        let due: Vec<(ShardId, Behind)> =
-            shards.iter().filter(is_due).map(|(shard, behind)| (*shard, *behind)).collect();
+        let due: Vec<(ShardId, ShardLag)> =
+            shards.iter().filter(is_due).map(|(shard, lag)| (*shard, *lag)).collect();
         if late {
-            noted.since = Some(now);
+            inner.since = Some(now);
         }
         if due.is_empty() {
-            let held = &noted.held;
-            let garbage = noted.garbage.iter().filter(|copy| !held.contains_key(&copy.shard));
-            let garbage: Vec<Copy> = garbage.copied().collect();
+            let held = &inner.held;
+            let garbage = inner.garbage.iter().filter(|copy| !held.contains_key(&copy.shard));
+            let garbage: Vec<StateCopy> = garbage.copied().collect();
             return match garbage.is_empty() {
-                true => Due::Nothing(noted.since.map(|since| since + self.options.flush_every)),
-                false => Due::Delete(garbage),
+                true => FlushAction::Wait(inner.since.map(|since| since + self.options.flush_every)),
+                false => FlushAction::Delete(garbage),
             };
         }
-        for (shard, behind) in &due {
-            noted.shards.remove(shard);
-            *noted.flushing.entry(*shard).or_default() += behind.owned_bytes;
-            noted.bytes -= behind.bytes;
-            if behind.frees_upto > behind.upto {
-                noted
-                    .shards
-                    .insert(*shard, Behind { upto: Position(0), bytes: 0, owned_bytes: 0, ..*behind });
+        for (shard, lag) in &due {
+            inner.shards.remove(shard);
+            *inner.flushing.entry(*shard).or_default() += lag.owned_bytes;
+            inner.bytes -= lag.bytes;
+            if lag.frees_upto > lag.upto {
+                inner.shards.insert(*shard, ShardLag { upto: Position(0), bytes: 0, owned_bytes: 0, ..*lag });
             }
         }
-        noted.replaced.clear();
-        if noted.shards.is_empty() {
-            noted.since = None;
+        inner.replaced.clear();
+        if inner.shards.is_empty() {
+            inner.since = None;
         }
-        Due::Flush(due.into_iter().map(|(shard, behind)| (shard, behind.upto)).collect())
+        FlushAction::Flush(due.into_iter().map(|(shard, lag)| (shard, lag.upto)).collect())
     }
 
-    /// The round is over.
-    pub(crate) fn flushed(&self) {
-        let mut noted = self.noted();
-        let left: u64 = std::mem::take(&mut noted.flushing).into_values().sum();
-        noted.owned_bytes -= left;
-        drop(noted);
+    /// Ends the current round.
+    pub(crate) fn finish_round(&self) {
+        let mut inner = self.inner();
+        let left: u64 = std::mem::take(&mut inner.flushing).into_values().sum();
+        inner.owned_bytes -= left;
+        drop(inner);
         self.writers.wake();
         self.rounds.send_modify(|rounds| *rounds += 1);
     }
 
-    /// Completes when there may be something to do.
+    /// Waits until there may be work to do.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
     }
 
-    /// Holds off the flush of a shard, and the deletion of its rows, until the value is dropped.
+    /// Prevents flushing a shard and deleting its rows, until the returned guard is dropped.
     ///
     /// # Cancel safety
     ///
-    /// Dropped before it returns, nothing is held.
-    pub(crate) async fn hold(self: &Arc<Self>, shard: ShardId) -> Hold {
+    /// If the future is dropped before it completes, the hold is released.
+    pub(crate) async fn hold(self: &Arc<Self>, shard: ShardId) -> FlushHold {
         let mut rounds = self.rounds.subscribe();
-        *self.noted().held.entry(shard).or_default() += 1;
+        *self.inner().held.entry(shard).or_default() += 1;
         self.writers.wake();
-        let hold = Hold { unflushed: self.clone(), shard };
-        while self.noted().flushing.contains_key(&shard) {
+        let hold = FlushHold { unflushed: self.clone(), shard };
+        while self.inner().flushing.contains_key(&shard) {
             if rounds.changed().await.is_err() {
                 break;
             }
@@ -271,14 +270,14 @@ impl Unflushed {
     }
 }
 
-impl Noted {
-    /// Owned bytes that wait for nothing but the flusher. A backup that holds a shard has its own limit.
+impl UnflushedInner {
+    /// Returns the owned bytes that wait only for the flusher. A backup that holds a shard has its own limit.
     fn backlog_bytes(&self) -> u64 {
         let ready = self
             .shards
             .iter()
-            .filter(|(shard, behind)| behind.upto > Position(0) && !self.held.contains_key(shard));
-        ready.map(|(_, behind)| behind.owned_bytes).chain(self.flushing.values().copied()).sum()
+            .filter(|(shard, lag)| lag.upto > Position(0) && !self.held.contains_key(shard));
+        ready.map(|(_, lag)| lag.owned_bytes).chain(self.flushing.values().copied()).sum()
     }
 
     fn is_backlogged(&self, options: &StateOptions) -> bool {
@@ -286,37 +285,37 @@ impl Noted {
         self.owned_bytes >= options.unflushed_bytes_max && self.backlog_bytes() >= options.unflushed_bytes_max
     }
 
-    fn begin(&mut self) -> bool {
+    fn start_timer(&mut self) -> bool {
         let first = self.since.is_none();
         self.since.get_or_insert_with(Instant::now);
         first
     }
 }
 
-/// Holds off the flush of a shard.
+/// A guard that prevents flushing a shard.
 #[derive(Debug)]
-pub(crate) struct Hold {
+pub(crate) struct FlushHold {
     unflushed: Arc<Unflushed>,
     shard: ShardId,
 }
 
-impl Hold {
-    /// Bytes of the shard's log that wait in memory for the flush.
+impl FlushHold {
+    /// Returns the bytes of the shard's log that are in memory, waiting to be flushed.
     pub(crate) fn waiting_bytes(&self) -> u64 {
-        self.unflushed.noted().shards.get(&self.shard).map_or(0, |behind| behind.bytes)
+        self.unflushed.inner().shards.get(&self.shard).map_or(0, |lag| lag.bytes)
     }
 }
 
-impl Drop for Hold {
+impl Drop for FlushHold {
     fn drop(&mut self) {
-        let mut noted = self.unflushed.noted();
-        if let Some(count) = noted.held.get_mut(&self.shard) {
+        let mut inner = self.unflushed.inner();
+        if let Some(count) = inner.held.get_mut(&self.shard) {
             *count -= 1;
             if *count == 0 {
-                noted.held.remove(&self.shard);
+                inner.held.remove(&self.shard);
             }
         }
-        drop(noted);
+        drop(inner);
         self.unflushed.wake.notify_one();
     }
 }
@@ -332,51 +331,54 @@ mod tests {
     const SHARD: ShardId = ShardId(1);
 
     #[test]
-    fn a_shard_is_flushed_when_it_is_large_and_all_when_time_has_passed() {
+    fn flushes_by_size_and_age() {
         let unflushed = Unflushed::default();
         let start = Instant::now();
-        assert_eq!(unflushed.due(start), Due::Nothing(None));
-        unflushed.logged(SHARD, StateOptions::default().flush_bytes);
-        assert!(matches!(unflushed.due(start), Due::Nothing(Some(_))), "nothing of it is committed");
-        unflushed.applied(SHARD, Position(7));
-        unflushed.logged(ShardId(2), 1);
-        unflushed.applied(ShardId(2), Position(1));
-        assert_eq!(unflushed.due(start), Due::Flush(vec![(SHARD, Position(7))]));
-        assert!(matches!(unflushed.due(start), Due::Nothing(Some(_))));
+        assert_eq!(unflushed.next_action(start), FlushAction::Wait(None));
+        unflushed.record_logged(SHARD, StateOptions::default().flush_bytes);
+        assert!(
+            matches!(unflushed.next_action(start), FlushAction::Wait(Some(_))),
+            "nothing of it is committed"
+        );
+        unflushed.record_applied(SHARD, Position(7));
+        unflushed.record_logged(ShardId(2), 1);
+        unflushed.record_applied(ShardId(2), Position(1));
+        assert_eq!(unflushed.next_action(start), FlushAction::Flush(vec![(SHARD, Position(7))]));
+        assert!(matches!(unflushed.next_action(start), FlushAction::Wait(Some(_))));
         let later = start + StateOptions::default().flush_every + Duration::from_secs(1);
-        assert_eq!(unflushed.due(later), Due::Flush(vec![(ShardId(2), Position(1))]));
-        assert_eq!(unflushed.due(later), Due::Nothing(None));
+        assert_eq!(unflushed.next_action(later), FlushAction::Flush(vec![(ShardId(2), Position(1))]));
+        assert_eq!(unflushed.next_action(later), FlushAction::Wait(None));
     }
 
     #[tokio::test]
-    async fn who_holds_off_a_flush_knows_how_much_of_the_log_waits_for_it() {
+    async fn hold_reports_waiting_bytes() {
         let unflushed = Arc::new(Unflushed::default());
         let hold = unflushed.hold(SHARD).await;
-        unflushed.logged(SHARD, 5);
-        unflushed.logged(ShardId(2), 7);
+        unflushed.record_logged(SHARD, 5);
+        unflushed.record_logged(ShardId(2), 7);
         assert_eq!(hold.waiting_bytes(), 5);
     }
 
     #[tokio::test]
-    async fn a_held_shard_is_neither_flushed_nor_deleted() {
+    async fn hold_blocks_flush_and_deletion() {
         let unflushed = Arc::new(Unflushed::default());
-        let copy = Copy { shard: SHARD, generation: 1 };
-        unflushed.applied(SHARD, Position(7));
+        let copy = StateCopy { shard: SHARD, generation: 1 };
+        unflushed.record_applied(SHARD, Position(7));
         unflushed.delete([copy]);
         let hold = unflushed.hold(SHARD).await;
         let later = Instant::now() + StateOptions::default().flush_every + Duration::from_secs(1);
-        assert!(matches!(unflushed.due(later), Due::Nothing(Some(_))));
+        assert!(matches!(unflushed.next_action(later), FlushAction::Wait(Some(_))));
         drop(hold);
         let later = later + StateOptions::default().flush_every;
-        assert_eq!(unflushed.due(later), Due::Flush(vec![(SHARD, Position(7))]));
-        assert_eq!(unflushed.due(later), Due::Delete(vec![copy]));
-        unflushed.deleted(copy);
-        assert_eq!(unflushed.due(later), Due::Nothing(None));
-        // A flush that is under way is waited for.
+        assert_eq!(unflushed.next_action(later), FlushAction::Flush(vec![(SHARD, Position(7))]));
+        assert_eq!(unflushed.next_action(later), FlushAction::Delete(vec![copy]));
+        unflushed.record_deleted(copy);
+        assert_eq!(unflushed.next_action(later), FlushAction::Wait(None));
+        // A hold waits for a flush in progress.
         let held = unflushed.hold(SHARD);
         tokio::pin!(held);
         assert!(futures::poll!(&mut held).is_pending());
-        unflushed.flushed();
+        unflushed.finish_round();
         held.await;
     }
 
@@ -384,56 +386,56 @@ mod tests {
         let options = StateOptions { unflushed_bytes_max: 100, backlog_wait, ..StateOptions::default() };
         let unflushed = Arc::new(Unflushed::new(options));
         assert_eq!(unflushed.admit(SHARD, 100).now_or_never(), Some(true));
-        unflushed.applied(SHARD, Position(1));
+        unflushed.record_applied(SHARD, Position(1));
         unflushed
     }
 
     #[tokio::test]
-    async fn writer_resumes_as_the_round_progresses() {
+    async fn writer_resumes_during_round() {
         let unflushed = backlogged(Duration::from_secs(600));
         let mut write = std::pin::pin!(unflushed.admit(ShardId(2), 10));
         assert!(futures::poll!(&mut write).is_pending());
-        assert_eq!(unflushed.due(Instant::now()), Due::Flush(vec![(SHARD, Position(1))]));
+        assert_eq!(unflushed.next_action(Instant::now()), FlushAction::Flush(vec![(SHARD, Position(1))]));
         assert!(futures::poll!(&mut write).is_pending(), "nothing is stored yet");
-        unflushed.stored(SHARD, 30);
+        unflushed.record_stored(SHARD, 30);
         assert!(write.await);
-        assert_eq!(unflushed.backlog_figures().bytes, 70);
-        unflushed.flushed();
-        assert_eq!(unflushed.noted().owned_bytes, 10);
+        assert_eq!(unflushed.backlog_stats().bytes, 70);
+        unflushed.finish_round();
+        assert_eq!(unflushed.inner().owned_bytes, 10);
         unflushed.refund(ShardId(2), 10);
-        assert_eq!(unflushed.noted().owned_bytes, 0);
+        assert_eq!(unflushed.inner().owned_bytes, 0);
     }
 
     #[tokio::test]
-    async fn writer_is_rejected_if_the_database_stalls() {
+    async fn stalled_database_rejects_writer() {
         let unflushed = backlogged(Duration::from_millis(10));
         assert!(!unflushed.admit(SHARD, 1).await);
-        let expected = BacklogFigures { bytes: 100, delayed: 1, rejected: 1, is_throttling: true };
-        assert_eq!(unflushed.backlog_figures(), expected);
+        let expected = BacklogStats { bytes: 100, delayed: 1, rejected: 1, is_throttling: true };
+        assert_eq!(unflushed.backlog_stats(), expected);
     }
 
     #[tokio::test]
-    async fn held_uncommitted_and_replicated_bytes_block_no_writer() {
+    async fn only_flushable_owned_bytes_block_writers() {
         let unflushed = backlogged(Duration::ZERO);
         let _hold = unflushed.hold(SHARD).await;
-        unflushed.logged(ShardId(2), 1_000);
-        unflushed.applied(ShardId(2), Position(1));
+        unflushed.record_logged(ShardId(2), 1_000);
+        unflushed.record_applied(ShardId(2), Position(1));
         assert!(unflushed.admit(ShardId(3), 1_000).await);
         assert!(unflushed.admit(ShardId(4), 1).await);
     }
 
     #[test]
-    fn what_frees_much_is_flushed_as_soon_as_it_is_committed() {
+    fn large_removal_flushes_on_commit() {
         let (unflushed, now) = (Unflushed::default(), Instant::now());
         for at in [1, 2] {
-            unflushed.logged(SHARD, 100);
-            unflushed.frees(SHARD, Position(at), StateOptions::default().flush_bytes);
+            unflushed.record_logged(SHARD, 100);
+            unflushed.record_freed(SHARD, Position(at), StateOptions::default().flush_bytes);
         }
         for upto in [1, 2].map(Position) {
-            assert!(matches!(unflushed.due(now), Due::Nothing(Some(_))));
-            unflushed.applied(SHARD, upto);
-            assert_eq!(unflushed.due(now), Due::Flush(vec![(SHARD, upto)]));
+            assert!(matches!(unflushed.next_action(now), FlushAction::Wait(Some(_))));
+            unflushed.record_applied(SHARD, upto);
+            assert_eq!(unflushed.next_action(now), FlushAction::Flush(vec![(SHARD, upto)]));
         }
-        assert_eq!(unflushed.due(now), Due::Nothing(None));
+        assert_eq!(unflushed.next_action(now), FlushAction::Wait(None));
     }
 }

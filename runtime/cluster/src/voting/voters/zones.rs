@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica, ShardId, Term};
-use shardloom_sharding::plan::{Member, PlanSettings, Standing, Zone, plan};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone, plan};
 use shardloom_sharding::protocol::control::ShardControl;
 use shardloom_sharding::tolerance::{Availability, Candidate, NodeCondition, Topology, VOTERS_MAX};
 
-use super::{Group, Health, Lifecycle, Peer, Step, Successor};
+use super::{GroupView, MembershipStep, NodeHealth, NodeLifecycle, PeerView, Successor};
 
 const SHARDS: u32 = 24;
 const REPLICAS: u8 = 3;
@@ -24,7 +24,7 @@ struct NewNode {
 }
 
 #[derive(Clone, Debug)]
-enum Event {
+enum ZoneTestEvent {
     Join(NewNode),
     Drain(Index),
     Undrain(Index),
@@ -33,21 +33,21 @@ enum Event {
     Progress(usize),
 }
 
-struct Cluster {
+struct ZoneTestCluster {
     members: Vec<Member>,
-    group: Group,
+    group: GroupView,
     control: ShardControl,
     index: u64,
 }
 
-impl Cluster {
-    /// All founders vote, as after `--expect`.
-    fn found(founders: &[NewNode]) -> Cluster {
+impl ZoneTestCluster {
+    /// Creates a cluster in which all initial nodes vote, as after `--expect`.
+    fn bootstrap(founders: &[NewNode]) -> ZoneTestCluster {
         let nodes: BTreeSet<NodeId> = (0..founders.len() as u64).map(NodeId).collect();
         let (leader, voters, replicas) = (NodeId(0), vec![nodes.clone()], REPLICAS.into());
-        let group = Group { leader, peers: Vec::new(), voters, nodes, committed: true, replicas };
+        let group = GroupView { leader, peers: Vec::new(), voters, nodes, committed: true, replicas };
         let mut cluster =
-            Cluster { members: Vec::new(), group, control: ShardControl::new(SHARDS), index: 0 };
+            ZoneTestCluster { members: Vec::new(), group, control: ShardControl::new(SHARDS), index: 0 };
         founders.iter().for_each(|node| cluster.join(*node));
         cluster.finish_moves(usize::MAX);
         cluster
@@ -56,48 +56,50 @@ impl Cluster {
     fn join(&mut self, NewNode { zone, capacity }: NewNode) {
         let node = NodeId(self.members.len() as u64);
         let replica = Replica { node, disk: DiskId(node.0) };
-        self.members.push(Member { replica, capacity, zone: Zone(zone), standing: Standing::Live });
-        let (zone, lifecycle) = (zone.to_string(), Lifecycle::Active);
-        self.group.peers.push(Peer { node, zone, lifecycle, health: Health::Steady, behind: 0 });
+        self.members.push(Member { replica, capacity, zone: Zone(zone), status: MemberStatus::Live });
+        let (zone, lifecycle) = (zone.to_string(), NodeLifecycle::Active);
+        self.group.peers.push(PeerView { node, zone, lifecycle, health: NodeHealth::Steady, behind: 0 });
     }
 
-    fn undrained(&self) -> impl Iterator<Item = &Peer> {
-        self.group.peers.iter().filter(|peer| peer.lifecycle == Lifecycle::Active)
+    fn undrained(&self) -> impl Iterator<Item = &PeerView> {
+        self.group.peers.iter().filter(|peer| peer.lifecycle == NodeLifecycle::Active)
     }
 
-    fn apply(&mut self, event: &Event) {
+    fn apply(&mut self, event: &ZoneTestEvent) {
         match event {
-            Event::Join(node) => self.join(*node),
+            ZoneTestEvent::Join(node) => self.join(*node),
             // The last undrained node cannot be drained.
-            Event::Drain(_) if self.undrained().count() == 1 => {}
-            Event::Drain(node) => self.set_state(node, Standing::Draining, Lifecycle::Draining),
-            Event::Undrain(node) => self.set_state(node, Standing::Live, Lifecycle::Active),
-            Event::Elect(voter) => {
+            ZoneTestEvent::Drain(_) if self.undrained().count() == 1 => {}
+            ZoneTestEvent::Drain(node) => {
+                self.set_state(node, MemberStatus::Draining, NodeLifecycle::Draining)
+            }
+            ZoneTestEvent::Undrain(node) => self.set_state(node, MemberStatus::Live, NodeLifecycle::Active),
+            ZoneTestEvent::Elect(voter) => {
                 self.group.leader = *voter.get(&self.group.voters[0].iter().copied().collect::<Vec<_>>());
             }
-            Event::Progress(moves) => {
+            ZoneTestEvent::Progress(moves) => {
                 self.step_voters();
                 self.finish_moves(*moves);
             }
         }
     }
 
-    fn set_state(&mut self, node: &Index, standing: Standing, lifecycle: Lifecycle) {
-        node.get_mut(&mut self.members).standing = standing;
+    fn set_state(&mut self, node: &Index, standing: MemberStatus, lifecycle: NodeLifecycle) {
+        node.get_mut(&mut self.members).status = standing;
         node.get_mut(&mut self.group.peers).lifecycle = lifecycle;
     }
 
     /// Returns whether the group changed.
     fn step_voters(&mut self) -> bool {
-        match self.group.next() {
-            Step::Rest => return false,
-            Step::AddLearner(node) => self.group.nodes.extend([node]),
-            Step::SetVoters(voters) => self.group.voters = vec![voters],
-            Step::StepDown => match self.group.successor() {
+        match self.group.next_step() {
+            MembershipStep::Idle => return false,
+            MembershipStep::AddLearner(node) => self.group.nodes.extend([node]),
+            MembershipStep::SetVoters(voters) => self.group.voters = vec![voters],
+            MembershipStep::StepDown => match self.group.successor() {
                 Some(Successor::Voter(node)) => self.group.leader = node,
                 other => panic!("no voter can succeed the leader: {other:?}"),
             },
-            Step::Forget(nodes) => panic!("{nodes:?} were not removed"),
+            MembershipStep::RemoveNodes(nodes) => panic!("{nodes:?} were not removed"),
         }
         true
     }
@@ -120,7 +122,7 @@ impl Cluster {
     }
 
     fn topology(&self) -> Topology {
-        let condition = |peer: &Peer| {
+        let condition = |peer: &PeerView| {
             let (disk, zone) = (DiskId(peer.node.0), peer.zone.clone());
             (peer.node, NodeCondition { disk, zone, availability: Availability::Up })
         };
@@ -134,13 +136,13 @@ fn new_node() -> impl Strategy<Value = NewNode> {
     (zone, prop_oneof![Just(100), 1..400u32]).prop_map(|(zone, capacity)| NewNode { zone, capacity })
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn event() -> impl Strategy<Value = ZoneTestEvent> {
     prop_oneof![
-        3 => new_node().prop_map(Event::Join),
-        3 => any::<Index>().prop_map(Event::Drain),
-        1 => any::<Index>().prop_map(Event::Undrain),
-        1 => any::<Index>().prop_map(Event::Elect),
-        8 => (0..=SHARDS as usize).prop_map(Event::Progress),
+        3 => new_node().prop_map(ZoneTestEvent::Join),
+        3 => any::<Index>().prop_map(ZoneTestEvent::Drain),
+        1 => any::<Index>().prop_map(ZoneTestEvent::Undrain),
+        1 => any::<Index>().prop_map(ZoneTestEvent::Elect),
+        8 => (0..=SHARDS as usize).prop_map(ZoneTestEvent::Progress),
     ]
 }
 
@@ -152,7 +154,7 @@ proptest! {
         founders in prop::collection::vec(new_node(), 1..8),
         events in prop::collection::vec(event(), 0..40),
     ) {
-        let mut cluster = Cluster::found(&founders);
+        let mut cluster = ZoneTestCluster::bootstrap(&founders);
         events.iter().for_each(|event| cluster.apply(event));
         cluster.settle();
         prop_assert!(cluster.group.voters[0].len() <= VOTERS_MAX);

@@ -6,27 +6,30 @@ use shardloom_sharding::ids::Term;
 use super::*;
 use crate::ControlCommand;
 use crate::admin_operations::{BACKUPS_MAX, EndedOperation};
-use crate::operations::{DeleteState, DeployWorkload, Founding, RaiseLevel, RemoveWorkload, SetPaused};
+use crate::operations::{
+    BootstrapConfig, DeleteState, DeployWorkload, RaiseLevel, RemoveWorkload, SetPaused,
+};
 
 const NAME: &str = "shop";
 const BACKUP: Digest = Digest([7; 32]);
 
 #[derive(Clone)]
-struct Log {
+struct OperationLog {
     state: ControlState,
     index: u64,
 }
 
-impl Log {
-    /// A cluster at `level`, where `shop` is deployed.
-    fn new(level: Level) -> Log {
-        let mut log = Log { state: ControlState::found(1, Founding::example()), index: 1 };
+impl OperationLog {
+    /// Returns a cluster at `level`, in which `shop` is deployed.
+    fn new(level: FormatLevel) -> OperationLog {
+        let mut log =
+            OperationLog { state: ControlState::bootstrap(1, BootstrapConfig::example()), index: 1 };
         log.state.later.level = level;
         log.apply(log.deploy()).unwrap();
         log
     }
 
-    fn apply(&mut self, command: ControlCommand) -> Result<Outcome, Refused> {
+    fn apply(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRejection> {
         self.index += 1;
         let mut state = Some(self.state.clone());
         let outcome = ControlState::apply(&mut state, self.index, Term(1), command).0;
@@ -36,17 +39,18 @@ impl Log {
 
     fn deploy(&self) -> ControlCommand {
         let replaces = self.state.workloads.get(NAME).map_or(0, |workload| workload.activation);
-        let spec = WorkloadSpec::of(Digest([self.index as u8; 32]));
+        let spec = WorkloadSpec::new(Digest([self.index as u8; 32]));
         ControlCommand::DeployWorkload(DeployWorkload { name: NAME.into(), spec, replaces })
     }
 
-    /// The parts of the state that a lock on `shop` protects.
+    /// Returns the parts of the state that a lock on `shop` protects.
     fn protected(&self) -> (Option<u64>, u64, bool) {
         let activation = self.state.workloads.get(NAME).map(|workload| workload.activation);
         (activation, self.state.level_3.erasures.last(NAME), self.state.level_6.paused.contains(NAME))
     }
 
-    /// Entries that could come next, each with the id of the operation or restore that it is a step of.
+    /// Returns the entries that could come next, each with the id of the operation or restore that it is a
+    /// step of.
     fn candidates(&self, first_index: u64) -> Vec<(ControlCommand, Option<u64>)> {
         let name = || NAME.to_owned();
         let mut candidates: Vec<_> = [
@@ -71,7 +75,7 @@ impl Log {
         .map(|command| (command, None))
         .into();
         for id in first_index..=self.index {
-            let names = BTreeMap::from([(name(), KeptName::Rows)]);
+            let names = BTreeMap::from([(name(), SavedName::Rows)]);
             let steps = [
                 AdminStep::Abort { operation: id }.into(),
                 AdminStep::RestoreConverted { operation: id, backup: BACKUP, names }.into(),
@@ -92,7 +96,7 @@ fn retain(token: u64) -> RetainForBackup {
 }
 
 fn partial() -> RestoreChange {
-    let names = BTreeMap::from([(NAME.to_owned(), KeptName::Rows)]);
+    let names = BTreeMap::from([(NAME.to_owned(), SavedName::Rows)]);
     RestoreChange::BeginPartial { backup: BACKUP, names, undeployed_after: None }
 }
 
@@ -101,7 +105,7 @@ fn restore(change: RestoreChange) -> ControlCommand {
 }
 
 /// Tries every continuation of up to `depth` accepted entries. Returns the number of entries tried.
-fn explore(before: &Log, first_index: u64, depth: usize) -> usize {
+fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
     let table = &before.state.admin_operations;
     let holder = table.running().find(|operation| !operation.kind.is_backup());
     let mut tried = 0;
@@ -118,7 +122,8 @@ fn explore(before: &Log, first_index: u64, depth: usize) -> usize {
         assert!(step_of.is_none() || table.running().any(owns) || is_unchanged, "a stale step: {context}");
         assert!(holder.is_none_or(owns) || after.protected() == before.protected(), "a lock: {context}");
 
-        let (backups, locking): (Vec<_>, Vec<_>) = operations.running().partition(|one| one.kind.is_backup());
+        let (backups, locking): (Vec<_>, Vec<_>) =
+            operations.running().partition(|running| running.kind.is_backup());
         assert!(locking.len() <= 1, "two locks: {context}");
         let restoring = after.state.level_4.restores.under_way.as_ref().map(|restore| restore.number);
         assert_eq!(locking.first().and_then(|operation| operation.restore()), restoring, "{context}");
@@ -128,7 +133,8 @@ fn explore(before: &Log, first_index: u64, depth: usize) -> usize {
             "a backup: {context}"
         );
         for EndedOperation { operation, ending, .. } in operations.ended() {
-            let is_older_client = *ending == Ending::Superseded && operation.invocation.directory.is_none();
+            let is_older_client =
+                *ending == EndReason::Superseded && operation.invocation.directory.is_none();
             let retains =
                 operation.kind.token().is_some_and(|token| after.state.backups.contains_key(&token));
             assert!(is_older_client || !retains, "an ended backup retains messages: {context}");
@@ -143,7 +149,7 @@ fn explore(before: &Log, first_index: u64, depth: usize) -> usize {
 
 #[test]
 fn invariants_hold_on_all_short_sequences() {
-    let log = Log::new(OPERATIONS_SINCE);
+    let log = OperationLog::new(OPERATIONS_SINCE);
     assert!(explore(&log, log.index + 1, 5) > 5_000);
 }
 
@@ -156,7 +162,7 @@ fn outdated_client_starts_nothing() {
             AdminStep::DeleteState { since, deletion: deletion.clone() }.into()
         }];
     for entry in entries {
-        let mut log = Log::new(OPERATIONS_SINCE);
+        let mut log = OperationLog::new(OPERATIONS_SINCE);
         let since = log.index;
         log.apply(log.deploy()).unwrap();
         let outdated = OperationError::Outdated { subject: NAME.into() };
@@ -166,8 +172,8 @@ fn outdated_client_starts_nothing() {
 }
 
 #[test]
-fn deletion_from_before_the_end_of_a_restore_is_rejected() {
-    let mut log = Log::new(OPERATIONS_SINCE);
+fn deletion_predating_restore_end_is_rejected() {
+    let mut log = OperationLog::new(OPERATIONS_SINCE);
     log.apply(ControlCommand::RemoveWorkload(RemoveWorkload { name: NAME.into() })).unwrap();
     log.apply(restore(partial())).unwrap();
     let since = log.index;
@@ -177,25 +183,25 @@ fn deletion_from_before_the_end_of_a_restore_is_rejected() {
 }
 
 #[test]
-fn conversion_keeps_its_host_and_its_versions() {
-    let mut log = Log::new(OPERATIONS_SINCE);
+fn conversion_keeps_host_and_versions() {
+    let mut log = OperationLog::new(OPERATIONS_SINCE);
     let with_host = |name: &str, replaces| {
-        let mut spec = WorkloadSpec::of(BACKUP);
+        let mut spec = WorkloadSpec::new(BACKUP);
         spec.hosts = ["shop.example".parse().unwrap()].into();
         ControlCommand::DeployWorkload(DeployWorkload { name: name.into(), spec, replaces })
     };
     log.apply(with_host(NAME, log.index)).unwrap();
-    let names = log.state.kept_names();
+    let names = log.state.saved_names();
     log.apply(begin(log.index, FirstStep::ToObjects(StartConversion { name: NAME.into(), token: 1 })))
         .unwrap();
-    assert_eq!(log.state.kept_names(), names);
+    assert_eq!(log.state.saved_names(), names);
     let rejected = log.apply(with_host("other", 0)).unwrap_err().to_string();
     assert!(rejected.contains("is in use by shop"), "{rejected}");
 }
 
 #[test]
-fn raising_the_level_adopts_a_running_restore() {
-    let mut log = Log::new(Level(9));
+fn level_raise_adopts_running_restore() {
+    let mut log = OperationLog::new(FormatLevel(9));
     log.apply(restore(partial())).unwrap();
     let id = log.index;
     assert_eq!(*log.state.admin_operations, AdminOperations::default());
@@ -203,24 +209,24 @@ fn raising_the_level_adopts_a_running_restore() {
     log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: OPERATIONS_SINCE, proven })).unwrap();
     assert!(log.state.admin_operations.check_unlocked(NAME).is_err());
     log.apply(restore(RestoreChange::End { restore: id })).unwrap();
-    assert_eq!(log.state.admin_operations.ending(id), Some(Ending::Completed));
+    assert_eq!(log.state.admin_operations.end_reason(id), Some(EndReason::Completed));
 }
 
 #[test]
 fn interrupted_backups_do_not_accumulate() {
-    let mut log = Log::new(OPERATIONS_SINCE);
+    let mut log = OperationLog::new(OPERATIONS_SINCE);
     let first = log.index + 1;
     for token in 0..=BACKUPS_MAX as u64 {
         log.apply(ControlCommand::RetainForBackup(retain(token))).unwrap();
     }
     assert_eq!(log.state.admin_operations.running().count(), BACKUPS_MAX);
-    let expired = OperationError::Stale { id: first, ending: Some(Ending::Expired) };
+    let expired = OperationError::Stale { id: first, ending: Some(EndReason::Expired) };
     assert_eq!(log.apply(AdminStep::Complete { operation: first }.into()), Err(expired.into()));
 }
 
 #[test]
 fn aborted_backup_cannot_be_renewed() {
-    let mut log = Log::new(OPERATIONS_SINCE);
+    let mut log = OperationLog::new(OPERATIONS_SINCE);
     log.apply(ControlCommand::RetainForBackup(retain(9))).unwrap();
     log.apply(AdminStep::Abort { operation: log.index }.into()).unwrap();
     assert!(log.apply(ControlCommand::RetainForBackup(retain(9))).is_err());
@@ -231,7 +237,7 @@ fn aborted_backup_cannot_be_renewed() {
 fn superseded_backup_releases_messages() {
     let deletion = ControlCommand::DeleteState(DeleteState { name: NAME.into() });
     for command in [deletion, restore(partial())] {
-        let mut log = Log::new(OPERATIONS_SINCE);
+        let mut log = OperationLog::new(OPERATIONS_SINCE);
         let invocation = Invocation { directory: Some("backup".into()), ..Invocation::default() };
         let first = FirstStep::Backup(retain(9));
         log.apply(AdminStep::Begin { since: log.index, invocation, first }.into()).unwrap();

@@ -1,9 +1,10 @@
-//! What calls leave for later. [`objects`](crate::objects) does that work.
+//! Deferred work that calls leave behind. [`objects`](crate::objects) performs it.
 //!
-//! - [`agenda`]: when timers are due. [`undelivered`]: where messages wait. Both keep [`places`].
-//! - [`audience`]: the nodes that follow an object, and the news for them.
+//! - [`timer_queue`] tracks due timers, and [`undelivered`] tracks outgoing messages. Both use a
+//!   [`location_set`].
+//! - [`subscriptions`] tracks the nodes that subscribe to an object, and their pending notifications.
 
-pub mod agenda;
-pub mod audience;
-pub mod places;
+pub mod location_set;
+pub mod subscriptions;
+pub mod timer_queue;
 pub mod undelivered;

@@ -1,74 +1,79 @@
-//! The [`Channels`] of this node, as calls share them with whoever delivers.
+//! This node's message [`DeliveryScheduler`], shared between calls and the delivery task.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use shardloom_control::Level;
-use shardloom_objects::channels::Channels;
+use shardloom_control::FormatLevel;
+use shardloom_objects::channels::DeliveryScheduler;
 use shardloom_objects::key_layout::OUTBOX;
-use shardloom_objects::messages::{Channel, GIVEN_UP};
-use shardloom_objects::outbox::way_of;
-use shardloom_objects::turns::Place;
+use shardloom_objects::messages::{Channel, DEAD_LETTER};
+use shardloom_objects::outbox::channel_id;
+use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::Notify;
 
-use super::places::Places;
+use super::location_set::LocationSet;
 
-/// What the level of formats must be: below it there are no messages.
-pub const MESSAGES_SINCE: Level = Level(7);
-/// Channels on which this node delivers at once: enough to hide how long commits take, and few beside its
-/// calls.
+/// The format level that introduced messages.
+pub const MESSAGES_SINCE: FormatLevel = FormatLevel(7);
+/// The maximum number of channels with a delivery in flight: enough to hide commit latency, but few compared
+/// with the node's calls.
 const CHANNELS_MAX: usize = 256;
 
-/// Where messages wait to be delivered, and where somebody should look.
+/// The channels with undelivered messages, and the locations that may have dead letters.
 #[derive(Debug)]
-pub struct Undelivered {
-    channels: Mutex<Channels>,
-    began: Instant,
-    more: Notify,
-    /// Where messages were given up that had arrived.
-    pub given_up: Places,
+pub struct DeliveryQueue {
+    channels: Mutex<DeliveryScheduler>,
+    started_at: Instant,
+    channel_added: Notify,
+    /// Locations that may have received messages that were dead-lettered.
+    pub dead_letters: LocationSet,
 }
 
-impl Default for Undelivered {
-    fn default() -> Undelivered {
-        let channels = Mutex::new(Channels::new(CHANNELS_MAX));
-        Undelivered { channels, began: Instant::now(), more: Notify::new(), given_up: Places::default() }
+impl Default for DeliveryQueue {
+    fn default() -> DeliveryQueue {
+        let channels = Mutex::new(DeliveryScheduler::new(CHANNELS_MAX));
+        DeliveryQueue {
+            channels,
+            started_at: Instant::now(),
+            channel_added: Notify::new(),
+            dead_letters: LocationSet::default(),
+        }
     }
 }
 
-impl Undelivered {
-    /// The channels. Calls that send messages wait meanwhile.
-    pub fn channels(&self) -> MutexGuard<'_, Channels> {
+impl DeliveryQueue {
+    /// Locks the channels. Calls that send messages block while the guard is held.
+    pub fn channels(&self) -> MutexGuard<'_, DeliveryScheduler> {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time that the channels go by.
+    /// Returns the channels' monotonic time, in milliseconds.
     pub fn now(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+        self.started_at.elapsed().as_millis() as u64
     }
 
-    /// Completes when there is one more channel to deliver on.
-    pub async fn more(&self) {
-        self.more.notified().await;
+    /// Waits until another channel has messages to deliver.
+    pub async fn wait_for_channel(&self) {
+        self.channel_added.notified().await;
     }
 
-    /// Notes what a call has changed that is in the log.
-    pub fn follow(&self, shard: ShardId, workload: &str, changes: &[Change]) {
-        let place = || Place { shard, workload: Arc::from(workload) };
+    /// Updates the queue from changes that a call has logged.
+    pub fn observe_changes(&self, shard: ShardId, workload: &str, changes: &[Change]) {
+        let location = || WorkloadShard { shard, workload: Arc::from(workload) };
         let mut last = None;
         for change in changes.iter().filter(|change| change.value.is_some()) {
             match change.key.first() {
                 Some(&OUTBOX) => {
-                    let Some((channel, _)) = Channel::of_row(&change.key) else { continue };
+                    let Some((channel, _)) = Channel::from_row(&change.key) else { continue };
                     if last.replace(channel) != Some(channel)
-                        && self.channels().note(way_of(&place(), channel))
+                        && self.channels().notify_write(channel_id(&location(), channel))
                     {
-                        self.more.notify_one();
+                        self.channel_added.notify_one();
                     }
                 }
-                Some(&GIVEN_UP) => self.given_up.note(place()),
+                Some(&DEAD_LETTER) => self.dead_letters.insert(location()),
                 _ => {}
             }
         }

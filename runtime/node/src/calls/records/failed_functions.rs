@@ -1,7 +1,7 @@
-//! Shard functions that fail on this node: for some keys there is no shard, and an operator should know.
+//! Tracks shard functions that fail on this node, so that operators learn about keys without a shard.
 //!
-//! The last failure is remembered for each workload. One that nobody meets again is forgotten after a while,
-//! and so is all of it with the node's process: it is news, not state.
+//! Only the last failure of each workload is stored. It is dropped if it does not recur for a while, and it
+//! does not survive a restart.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -13,14 +13,14 @@ use tokio::time::Instant;
 
 use crate::view::{View, Workload};
 
-/// How long a failure is an alarm.
-const RAISED_FOR: Duration = Duration::from_secs(600);
-/// Characters of a key that are kept, and told in errors: callers choose it.
+/// How long a failure keeps its alarm raised.
+const ALARM_TTL: Duration = Duration::from_secs(600);
+/// The number of characters of a key to store and show in errors. Callers choose the key.
 const KEY_CHARS_MAX: usize = 64;
 
 #[derive(Debug)]
-struct Failing {
-    /// Another function starts anew.
+struct FunctionFailure {
+    /// The count restarts when the function changes.
     function: Option<Digest>,
     calls: u64,
     key: String,
@@ -28,52 +28,57 @@ struct Failing {
     at: Instant,
 }
 
-/// The shard functions that have failed on this node of late, one entry at most for each workload.
+/// The shard functions that recently failed on this node, with at most one entry per workload.
 #[derive(Debug, Default)]
-pub struct FailedFunctions(Mutex<BTreeMap<String, Failing>>);
+pub struct FailedFunctions(Mutex<BTreeMap<String, FunctionFailure>>);
 
 impl FailedFunctions {
-    /// Takes note that a call got no shard.
-    pub fn note(&self, workload: &Workload, key: &str, reason: &str) {
+    /// Records that the shard function failed for a call.
+    pub fn record(&self, workload: &Workload, key: &str, reason: &str) {
         let function = workload.spec.shard_function;
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let calls = all
             .get(&workload.name)
-            .filter(|failing| failing.function == function && failing.at.elapsed() < RAISED_FOR)
-            .map_or(0, |failing| failing.calls);
+            .filter(|failure| failure.function == function && failure.at.elapsed() < ALARM_TTL)
+            .map_or(0, |failure| failure.calls);
         if calls == 0 {
-            tracing::warn!(workload = workload.name, key = short(key), reason, "shard function failed");
+            tracing::warn!(
+                workload = workload.name,
+                key = truncate_key(key),
+                reason,
+                "shard function failed"
+            );
         }
-        let failing = Failing {
+        let failure = FunctionFailure {
             function,
             calls: calls + 1,
-            key: short(key),
+            key: truncate_key(key),
             reason: reason.to_owned(),
             at: Instant::now(),
         };
-        all.insert(workload.name.clone(), failing);
+        all.insert(workload.name.clone(), failure);
     }
 
-    /// Those that still hold: seen of late, of functions that are deployed still. The others are forgotten.
-    pub fn raised(&self, view: &View) -> Vec<FunctionAlarm> {
+    /// Returns alarms for recent failures of functions that are still deployed, and drops the other entries.
+    pub fn alarms(&self, view: &View) -> Vec<FunctionAlarm> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|workload, failing| {
+        all.retain(|workload, failure| {
             let deployed = view.workloads.get(workload).map(|workload| workload.spec.shard_function);
-            failing.at.elapsed() < RAISED_FOR && deployed == Some(failing.function)
+            failure.at.elapsed() < ALARM_TTL && deployed == Some(failure.function)
         });
-        let alarm = |(workload, failing): (&String, &Failing)| FunctionAlarm {
+        let alarm = |(workload, failure): (&String, &FunctionFailure)| FunctionAlarm {
             workload: workload.clone(),
-            calls: failing.calls,
-            key: failing.key.clone(),
-            reason: failing.reason.clone(),
-            seconds_ago: u32::try_from(failing.at.elapsed().as_secs()).unwrap_or(u32::MAX),
+            calls: failure.calls,
+            key: failure.key.clone(),
+            reason: failure.reason.clone(),
+            seconds_ago: u32::try_from(failure.at.elapsed().as_secs()).unwrap_or(u32::MAX),
         };
         all.iter().map(alarm).collect()
     }
 }
 
-/// A key as it is shown to people.
-pub fn short(key: &str) -> String {
+/// Truncates a key for display.
+pub fn truncate_key(key: &str) -> String {
     match key.char_indices().nth(KEY_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &key[..end]),
         None => key.to_owned(),
@@ -85,9 +90,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_key_is_cut_between_characters() {
-        assert_eq!(short("é"), "é");
-        assert_eq!(short(&"é".repeat(64)), "é".repeat(64));
-        assert_eq!(short(&"é".repeat(65)), format!("{}...", "é".repeat(64)));
+    fn truncates_at_char_boundary() {
+        assert_eq!(truncate_key("é"), "é");
+        assert_eq!(truncate_key(&"é".repeat(64)), "é".repeat(64));
+        assert_eq!(truncate_key(&"é".repeat(65)), format!("{}...", "é".repeat(64)));
     }
 }

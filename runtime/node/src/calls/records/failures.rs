@@ -1,77 +1,72 @@
-//! The one account of calls, messages and timers that did not end well: each is counted, and has a line in
-//! its workload's log.
+//! Records failed calls, messages and timers. Each failure is counted and written to its workload's log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use shardloom_api::calendar::now_unix_ms;
+use shardloom_api::location::CallCause;
 use shardloom_api::logs::{Failure, LogLine};
-use shardloom_api::place::CallCause;
 use shardloom_protocol::call::{Executed, GuestRequest};
 use shardloom_sharding::ids::ShardId;
 
-use crate::calls::errand::Errand;
-use crate::calls::trip::Trip;
-use crate::guests::log_lines::GuestLines;
+use crate::calls::call_kind::CallKind;
+use crate::calls::route_state::RouteState;
+use crate::guests::log_lines::GuestLog;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 
-/// Lines a second about calls of one workload whose callers were not sent to the log. Under overload
-/// thousands fail alike, and would push out all else.
-const UNNAMED_PER_S_MAX: u32 = 20;
-/// Characters of a method, and of what a component has answered, that are told.
-const TOLD_CHARS_MAX: usize = 300;
+/// The maximum number of lines per second and workload for failures whose caller was not given a log ID.
+/// Under overload thousands of calls fail in the same way, and would displace all other lines.
+const UNREFERENCED_PER_S_MAX: u32 = 20;
+/// The number of characters of a method or a component's reply to report.
+const REPORTED_CHARS_MAX: usize = 300;
 
-/// Where failures are noted.
+/// Counts failures and writes their log lines.
 #[derive(Debug)]
-pub struct Failures {
-    lines: Arc<GuestLines>,
+pub struct FailureLog {
+    lines: Arc<GuestLog>,
     metrics: Arc<Metrics>,
-    rates: Mutex<BTreeMap<String, Rate>>,
+    rates: Mutex<BTreeMap<String, LineRate>>,
 }
 
-/// The lines of one workload in one second.
+/// One workload's line count for the current second.
 #[derive(Debug, Default)]
-struct Rate {
+struct LineRate {
     second: u64,
     lines: u32,
-    /// Since the last one that was written.
+    /// The number of lines dropped since the last one was written.
     dropped: u64,
 }
 
-/// Something that did not end well.
+/// A failed call, message or timer.
 #[derive(Debug)]
-pub struct Failed {
-    /// Whose call it was.
+pub struct FailureReport {
     pub workload: String,
-    /// Where.
     pub shard: ShardId,
-    /// What it was.
-    pub what: Failure,
-    /// Why it has failed.
+    pub failure: Failure,
     pub reason: String,
-    /// What the guest has said last, and where it was.
-    pub evidence: String,
-    /// Whether somebody was told its id, and will look for it.
-    pub is_named: bool,
+    /// The guest's last output and its backtrace.
+    pub diagnostics: String,
+    /// Whether the caller was given the failure's ID, and may look it up.
+    pub is_referenced: bool,
 }
 
-/// The context of a failure's line, unless that is a trap, a timeout or a limit. Its reason may be in the
-/// component's words.
+/// The log context of failures other than traps, timeouts and limits. Their reason may contain text from the
+/// component.
 pub const OTHER_FAILURE: &str = "failure";
 
-/// A name for a failure: short enough to be read out.
+/// Generates a failure ID that is short enough to read aloud.
 pub fn new_id() -> String {
     format!("{:08x}", rand::random::<u32>())
 }
 
-/// As much of a text as is told.
-pub fn shortened(words: &str) -> String {
-    words.chars().take(TOLD_CHARS_MAX).collect()
+/// Truncates text for a failure report.
+pub fn truncate_text(text: &str) -> String {
+    text.chars().take(REPORTED_CHARS_MAX).collect()
 }
 
-/// The failure of a client's request.
-pub fn of_request(request: &GuestRequest, outcome: &str) -> Failure {
+/// Describes the failure of a client's request.
+pub fn request_failure(request: &GuestRequest, outcome: &str) -> Failure {
     let path = request.http.as_ref().and_then(|http| http.path_and_query.split('?').next());
     let method = path.map_or_else(|| request.method.clone(), |path| format!("{} {path}", request.method));
     Failure {
@@ -79,52 +74,53 @@ pub fn of_request(request: &GuestRequest, outcome: &str) -> Failure {
         cause: CallCause::Client,
         outcome: outcome.to_owned(),
         key: Some(request.key.clone()),
-        method: Some(shortened(&method)),
+        method: Some(truncate_text(&method)),
         ..Failure::default()
     }
 }
 
-impl Failures {
-    /// An account that writes there.
-    pub fn new(lines: Arc<GuestLines>, metrics: Arc<Metrics>) -> Failures {
-        Failures { lines, metrics, rates: Mutex::default() }
+impl FailureLog {
+    pub fn new(lines: Arc<GuestLog>, metrics: Arc<Metrics>) -> FailureLog {
+        FailureLog { lines, metrics, rates: Mutex::default() }
     }
 
-    /// Counts it, and writes its line.
-    pub fn note(&self, failed: &Failed) {
-        let Failed { workload, shard, what, reason, evidence, is_named } = failed;
-        self.metrics.workloads.count_failure(workload, what.cause);
+    /// Counts the failure and writes its log line.
+    pub fn record(&self, report: &FailureReport) {
+        let FailureReport { workload, shard, failure, reason, diagnostics, is_referenced } = report;
+        self.metrics.workloads.count_failure(workload, failure.cause);
         let at_ms = now_unix_ms();
-        let Some(dropped) = (if *is_named { Some(0) } else { self.admit(workload, at_ms) }) else { return };
-        let Failure { id, cause, outcome, key, method, tries, given_up, .. } = what;
+        let Some(dropped) = (if *is_referenced { Some(0) } else { self.admit(workload, at_ms) }) else {
+            return;
+        };
+        let Failure { id, cause, outcome, key, method, tries, given_up, .. } = failure;
         let cause = if *cause == CallCause::Client { "call" } else { cause.name() };
         tracing::warn!(
-            workload, %shard, id, cause, outcome, key, method, tries, given_up, reason, evidence,
+            workload, %shard, id, cause, outcome, key, method, tries, given_up, reason, evidence = diagnostics,
             "call failed"
         );
-        let context = match Code::of_name(outcome) {
+        let context = match Code::from_name(outcome) {
             Code::GuestTrap => "trap",
             Code::GuestTimeout => "timeout",
             Code::GuestLimit => "limit",
             _ => OTHER_FAILURE,
         };
-        self.lines.take(LogLine {
+        self.lines.push(LogLine {
             at_ms,
             node: String::new(),
             workload: workload.clone(),
             shard: shard.0,
             level: "error".to_owned(),
             context: context.to_owned(),
-            message: format!("{cause} {id}: {reason}\n{evidence}").trim_end().to_owned(),
+            message: format!("{cause} {id}: {reason}\n{diagnostics}").trim_end().to_owned(),
             dropped,
-            failure: Some(what.clone()),
+            failure: Some(failure.clone()),
         });
     }
 
-    /// Notes a client's call that the cluster has failed at. What a component has failed at, the shard's
-    /// owner notes.
-    pub fn note_unserved(&self, trip: &Trip, problem: &Problem) {
-        let is_clusters = match problem.code {
+    /// Records a client call that failed because of the cluster. Failures of the component are recorded by
+    /// the shard's owner.
+    pub fn record_cluster_failure(&self, routing: &RouteState, problem: &Problem) {
+        let is_cluster_fault = match problem.code {
             Code::DeadlineExceeded => problem.executed == Executed::No,
             Code::NoLeader
             | Code::Resharding
@@ -136,14 +132,14 @@ impl Failures {
             | Code::ShardFunctionFailed => true,
             _ => false,
         };
-        if is_clusters && matches!(trip.taken.errand, Errand::Call | Errand::Send) {
-            self.note(&Failed {
-                workload: trip.taken.workload.clone(),
-                shard: trip.shard.map_or(ShardId(0), |(_, shard)| shard),
-                what: of_request(&trip.taken.request, problem.code.name()),
+        if is_cluster_fault && matches!(routing.call.kind, CallKind::Call | CallKind::Send) {
+            self.record(&FailureReport {
+                workload: routing.call.workload.clone(),
+                shard: routing.shard.map_or(ShardId(0), |(_, shard)| shard),
+                failure: request_failure(&routing.call.request, problem.code.name()),
                 reason: problem.detail.clone(),
-                evidence: String::new(),
-                is_named: false,
+                diagnostics: String::new(),
+                is_referenced: false,
             });
         }
     }
@@ -153,19 +149,20 @@ impl Failures {
         self.lines.forget(workload, key);
     }
 
-    /// Lets go of workloads that are gone.
+    /// Drops the state of workloads that are no longer deployed.
     pub fn retain(&self, is_deployed: impl Fn(&str) -> bool) {
         self.rates.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_deployed(name));
     }
 
-    /// How many lines were dropped before this one; none if it is dropped, too.
+    /// Applies the rate limit. Returns the number of lines dropped before this one, or `None` if this line is
+    /// dropped too.
     fn admit(&self, workload: &str, at_ms: u64) -> Option<u64> {
         let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
         let rate = rates.entry(workload.to_owned()).or_default();
         if std::mem::replace(&mut rate.second, at_ms / 1_000) != rate.second {
             rate.lines = 0;
         }
-        if rate.lines == UNNAMED_PER_S_MAX {
+        if rate.lines == UNREFERENCED_PER_S_MAX {
             rate.dropped += 1;
             return None;
         }
@@ -179,10 +176,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_one_workload_is_cut_and_its_next_line_says_by_how_much() {
-        let failures = Failures::new(Arc::default(), Arc::default());
+    fn rate_limit_reports_dropped_lines() {
+        let failures = FailureLog::new(Arc::default(), Arc::default());
         let written = (0..100).filter_map(|_| failures.admit("w", 1_000)).count();
-        assert_eq!(written, UNNAMED_PER_S_MAX as usize);
+        assert_eq!(written, UNREFERENCED_PER_S_MAX as usize);
         assert_eq!([failures.admit("other", 1_001), failures.admit("w", 2_000)], [Some(0), Some(80)]);
     }
 }

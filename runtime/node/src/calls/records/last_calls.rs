@@ -1,24 +1,24 @@
-//! The newest calls of this node's shards, one by one: for somebody who looks at one key.
+//! The most recent calls on this node's shards, for operators who inspect a single key.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
-use shardloom_api::place::{CallCause, LastCall};
+use shardloom_api::location::{CallCause, LastCall};
 
-/// Calls that are kept: some 10 MB. A busy node pushes out in seconds what a quiet one keeps for days.
+/// The number of calls to retain, in about 10 MB. That covers seconds on a busy node and days on a quiet one.
 const CALLS_MAX: usize = 100_000;
-/// Bytes of a method that are kept: longer ones are cut off.
+/// Longer methods are truncated to this many bytes.
 const METHOD_BYTES_MAX: usize = 64;
-/// Calls of one key that are told.
-const TOLD_MAX: usize = 20;
+/// The maximum number of calls returned for one key.
+const RESULTS_MAX: usize = 20;
 /// Erased objects whose calls are cleared together, since clearing scans all calls.
 const ERASED_MAX: usize = 1_024;
 
-/// A call, without its key: a hash finds it as well, and is short.
+/// A recorded call. It stores a hash of the key, which is shorter and serves equally well for lookups.
 #[derive(Debug)]
-struct Kept {
+struct CallEntry {
     /// `None` once the call is cleared.
     object: Option<u64>,
     at_unix_ms: u64,
@@ -29,64 +29,63 @@ struct Kept {
     version: u64,
 }
 
-/// What is known of a call before it has run.
+/// The details of a call that are known before it runs.
 #[derive(Debug)]
-pub struct Begun {
+pub struct CallInfo {
     object: u64,
     cause: CallCause,
     method: Box<str>,
 }
 
-impl Begun {
-    /// A call of a key.
-    pub fn new(workload: &str, key: &str, cause: CallCause, method: &str) -> Begun {
+impl CallInfo {
+    pub fn new(workload: &str, key: &str, cause: CallCause, method: &str) -> CallInfo {
         let cut = method.floor_char_boundary(METHOD_BYTES_MAX);
-        Begun { object: object(workload, key), cause, method: method[..cut].into() }
+        CallInfo { object: object_hash(workload, key), cause, method: method[..cut].into() }
     }
 }
 
-/// The newest calls.
+/// A ring buffer of the most recent calls.
 #[derive(Debug, Default)]
-pub struct LastCalls(Mutex<Ring>);
+pub struct LastCalls(Mutex<CallRing>);
 
 #[derive(Debug, Default)]
-struct Ring {
-    calls: VecDeque<Kept>,
-    /// How many were pushed out.
-    gone: u64,
+struct CallRing {
+    calls: VecDeque<CallEntry>,
+    /// The number of calls evicted so far.
+    evicted: u64,
     /// For each erased object, the number of the first call after its erasure. Earlier calls are hidden.
     erased: HashMap<u64, u64>,
 }
 
 impl LastCalls {
-    /// Keeps a call that has ended.
+    /// Records a finished call.
     pub fn add(
         &self,
-        begun: &Begun,
+        info: &CallInfo,
         (outcome, version): (&'static str, u64),
         (at_unix_ms, took_us): (u64, u64),
     ) {
-        let Begun { object, cause, method } = begun;
+        let CallInfo { object, cause, method } = info;
         let method = method.clone();
-        let kept =
-            Kept { object: Some(*object), at_unix_ms, cause: *cause, method, outcome, took_us, version };
+        let entry =
+            CallEntry { object: Some(*object), at_unix_ms, cause: *cause, method, outcome, took_us, version };
         let mut ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if ring.calls.len() == CALLS_MAX {
             ring.calls.pop_front();
-            ring.gone += 1;
+            ring.evicted += 1;
         }
-        ring.calls.push_back(kept);
+        ring.calls.push_back(entry);
     }
 
     /// Drops the calls that a key has had so far.
     pub fn forget(&self, workload: &str, key: &str) {
         let mut ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Ring { calls, gone, erased } = &mut *ring;
-        erased.insert(object(workload, key), *gone + calls.len() as u64);
+        let CallRing { calls, evicted, erased } = &mut *ring;
+        erased.insert(object_hash(workload, key), *evicted + calls.len() as u64);
         if erased.len() < ERASED_MAX {
             return;
         }
-        for (number, call) in (*gone..).zip(calls) {
+        for (number, call) in (*evicted..).zip(calls) {
             if call.object.and_then(|object| erased.get(&object)).is_some_and(|first| number < *first) {
                 (call.object, call.method) = (None, Box::default());
             }
@@ -94,15 +93,15 @@ impl LastCalls {
         erased.clear();
     }
 
-    /// Those of one key, the newest first.
-    pub fn of(&self, workload: &str, key: &str) -> Vec<LastCall> {
-        let object = object(workload, key);
+    /// Returns the calls of one key, newest first.
+    pub fn for_key(&self, workload: &str, key: &str) -> Vec<LastCall> {
+        let object = object_hash(workload, key);
         let ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let hidden = ring.erased.get(&object).map_or(0, |first| first.saturating_sub(ring.gone)) as usize;
+        let hidden = ring.erased.get(&object).map_or(0, |first| first.saturating_sub(ring.evicted)) as usize;
         let calls =
             ring.calls.iter().enumerate().skip(hidden).rev().filter(|(_, call)| call.object == Some(object));
-        let told = calls.take(TOLD_MAX).map(|(place, call)| LastCall {
-            number: ring.gone + place as u64,
+        let recent = calls.take(RESULTS_MAX).map(|(index, call)| LastCall {
+            number: ring.evicted + index as u64,
             at_unix_ms: call.at_unix_ms,
             cause: call.cause,
             method: call.method.to_string(),
@@ -110,11 +109,11 @@ impl LastCalls {
             took_ms: call.took_us as f64 / 1000.0,
             version: call.version,
         });
-        told.collect()
+        recent.collect()
     }
 }
 
-fn object(workload: &str, key: &str) -> u64 {
+fn object_hash(workload: &str, key: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     (workload, key).hash(&mut hasher);
     hasher.finish()
@@ -125,19 +124,19 @@ mod tests {
     use super::*;
 
     fn add(calls: &LastCalls, key: &str, method: &str) {
-        calls.add(&Begun::new("w", key, CallCause::Client, method), ("ok", 3), (1_000, 2_500));
+        calls.add(&CallInfo::new("w", key, CallCause::Client, method), ("ok", 3), (1_000, 2_500));
     }
 
     #[test]
-    fn the_calls_of_one_key_are_told_the_newest_first() {
+    fn returns_newest_calls_first() {
         let calls = LastCalls::default();
         for (key, method) in [("a", "one"), ("b", "other"), ("a", "two")] {
             add(&calls, key, method);
         }
-        let told = calls.of("w", "a");
-        let methods: Vec<&str> = told.iter().map(|call| &*call.method).collect();
-        assert_eq!((methods, told[0].took_ms, told[0].number), (vec!["two", "one"], 2.5, 2));
-        assert!(calls.of("other", "a").is_empty());
+        let recent = calls.for_key("w", "a");
+        let methods: Vec<&str> = recent.iter().map(|call| &*call.method).collect();
+        assert_eq!((methods, recent[0].took_ms, recent[0].number), (vec!["two", "one"], 2.5, 2));
+        assert!(calls.for_key("other", "a").is_empty());
     }
 
     #[test]
@@ -147,22 +146,22 @@ mod tests {
         add(&calls, "b", "other");
         calls.forget("w", "a");
         add(&calls, "a", "after");
-        let methods = |key| calls.of("w", key).into_iter().map(|call| call.method).collect::<Vec<_>>();
+        let methods = |key| calls.for_key("w", key).into_iter().map(|call| call.method).collect::<Vec<_>>();
         assert_eq!([methods("a"), methods("b")], [["after"], ["other"]]);
         (0..ERASED_MAX).for_each(|key| calls.forget("w", &key.to_string()));
         assert_eq!([methods("a"), methods("b")], [["after"], ["other"]]);
     }
 
     #[test]
-    fn old_calls_go_and_long_methods_are_cut() {
+    fn evicts_calls_and_truncates_methods() {
         let calls = LastCalls::default();
         for _ in 0..CALLS_MAX + 5 {
             add(&calls, "a", &"ü".repeat(METHOD_BYTES_MAX));
         }
-        let told = calls.of("w", "a");
-        assert_eq!((told.len(), told[0].number), (TOLD_MAX, CALLS_MAX as u64 + 4));
+        let recent = calls.for_key("w", "a");
+        assert_eq!((recent.len(), recent[0].number), (RESULTS_MAX, CALLS_MAX as u64 + 4));
         assert_eq!(
-            (calls.0.lock().unwrap().calls.len(), told[0].method.len()),
+            (calls.0.lock().unwrap().calls.len(), recent[0].method.len()),
             (CALLS_MAX, METHOD_BYTES_MAX)
         );
     }

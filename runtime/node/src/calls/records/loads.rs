@@ -1,5 +1,5 @@
-//! How busy each shard of this node is: counted as calls run, and smoothed, once a second, by a moving
-//! average in which what is further back weighs exponentially less.
+//! Per-shard load on this node. It is counted as calls run, and smoothed once a second with an exponentially
+//! weighted moving average.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -8,14 +8,13 @@ use std::time::Duration;
 use shardloom_protocol::peer::ShardLoad;
 use shardloom_sharding::ids::ShardId;
 
-/// How often rates are taken.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time constant of that average: a change shows to two thirds after so long. Short beside the time
-/// between two runs of the weigher, so that a shard that has just moved is known on its new owner; long
-/// beside a burst, which is no reason to move.
+/// The time constant of the average: about two thirds of a change show after this long. It is short compared
+/// with the interval between weigher runs, so that the new owner of a moved shard knows its load. It is long
+/// compared with a burst, which is no reason to move a shard.
 pub const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(10);
 
-/// What a shard has done since the node started. Counted by its tasks.
+/// A shard's activity since the node started, counted by its tasks.
 #[derive(Debug, Default)]
 pub struct LoadCounter {
     calls: AtomicU64,
@@ -24,69 +23,67 @@ pub struct LoadCounter {
 }
 
 impl LoadCounter {
-    /// Notes one call that kept a guest busy for so long.
-    pub fn ran(&self, busy: Duration) {
+    /// Records a call that kept a guest busy for `busy`.
+    pub fn record_call(&self, busy: Duration) {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let busy_ns = u64::try_from(busy.as_nanos()).unwrap_or(u64::MAX);
         self.busy_ns.fetch_add(busy_ns, Ordering::Relaxed);
     }
 
-    /// Notes that a call has joined the queue.
-    pub fn queued(&self) {
+    pub fn record_enqueue(&self) {
         self.queued.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Notes that a call has left the queue.
-    pub fn unqueued(&self) {
+    pub fn record_dequeue(&self) {
         self.queued.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Rate {
+struct SmoothedLoad {
     calls_seen: u64,
     busy_ns_seen: u64,
     calls_per_second: f64,
     busy_ms_per_second: f64,
 }
 
-impl Rate {
-    fn sample(&mut self, calls: u64, busy_ns: u64, over: Duration) {
-        let seconds = over.as_secs_f64().max(1e-3);
-        let kept = (-seconds / LOAD_TIME_CONSTANT.as_secs_f64()).exp();
+impl SmoothedLoad {
+    fn sample(&mut self, calls: u64, busy_ns: u64, elapsed: Duration) {
+        let seconds = elapsed.as_secs_f64().max(1e-3);
+        let decay = (-seconds / LOAD_TIME_CONSTANT.as_secs_f64()).exp();
         let calls_now = (calls - self.calls_seen) as f64 / seconds;
         let busy_now = (busy_ns - self.busy_ns_seen) as f64 / 1e6 / seconds;
-        self.calls_per_second = smooth(self.calls_per_second, calls_now, kept);
-        self.busy_ms_per_second = smooth(self.busy_ms_per_second, busy_now, kept);
+        self.calls_per_second = smooth(self.calls_per_second, calls_now, decay);
+        self.busy_ms_per_second = smooth(self.busy_ms_per_second, busy_now, decay);
         (self.calls_seen, self.busy_ns_seen) = (calls, busy_ns);
     }
 }
 
-fn smooth(old: f64, new: f64, kept: f64) -> f64 {
-    old * kept + new * (1.0 - kept)
+fn smooth(old: f64, new: f64, decay: f64) -> f64 {
+    old * decay + new * (1.0 - decay)
 }
 
 /// The smoothed rates of all shards.
 #[derive(Debug, Default)]
-pub struct Rates {
-    rates: Mutex<Vec<Rate>>,
+pub struct LoadRates {
+    rates: Mutex<Vec<SmoothedLoad>>,
 }
 
-impl Rates {
-    /// Takes a sample of every shard's counter, `over` after the last one.
-    pub fn sample<'a>(&self, counters: impl Iterator<Item = &'a LoadCounter>, over: Duration) {
+impl LoadRates {
+    /// Samples every shard's counter, `elapsed` after the previous sample.
+    pub fn sample<'a>(&self, counters: impl Iterator<Item = &'a LoadCounter>, elapsed: Duration) {
         let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
         for (index, counter) in counters.enumerate() {
             if index == rates.len() {
-                rates.push(Rate::default());
+                rates.push(SmoothedLoad::default());
             }
             let calls = counter.calls.load(Ordering::Relaxed);
             let busy_ns = counter.busy_ns.load(Ordering::Relaxed);
-            rates[index].sample(calls, busy_ns, over);
+            rates[index].sample(calls, busy_ns, elapsed);
         }
     }
 
-    /// The load of one shard, which keeps so much state, as of the last sample.
+    /// Returns a shard's load as of the last sample.
     pub fn load(&self, shard: ShardId, counter: &LoadCounter, state_bytes: u64) -> ShardLoad {
         let rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
         let rate = rates.get(shard.index()).copied().unwrap_or_default();
@@ -105,11 +102,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_steady_rate_is_approached_and_a_stopped_one_fades() {
+    fn rate_converges_and_decays() {
         let counter = LoadCounter::default();
-        let rates = Rates::default();
+        let rates = LoadRates::default();
         for _ in 0..60 {
-            (0..10).for_each(|_| counter.ran(Duration::from_millis(20)));
+            (0..10).for_each(|_| counter.record_call(Duration::from_millis(20)));
             rates.sample([&counter].into_iter(), SAMPLE_INTERVAL);
         }
         let load = rates.load(ShardId(0), &counter, 5);
@@ -122,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn a_change_shows_to_two_thirds_after_the_time_constant_however_often_samples_are_taken() {
+    fn smoothing_ignores_sample_interval() {
         for interval in [Duration::from_millis(500), SAMPLE_INTERVAL, Duration::from_secs(5)] {
-            let (counter, rates) = (LoadCounter::default(), Rates::default());
+            let (counter, rates) = (LoadCounter::default(), LoadRates::default());
             let samples = LOAD_TIME_CONSTANT.as_millis() / interval.as_millis();
             for _ in 0..samples {
-                (0..interval.as_millis() / 10).for_each(|_| counter.ran(Duration::ZERO));
+                (0..interval.as_millis() / 10).for_each(|_| counter.record_call(Duration::ZERO));
                 rates.sample([&counter].into_iter(), interval);
             }
             let calls = rates.load(ShardId(0), &counter, 0).calls_per_second;

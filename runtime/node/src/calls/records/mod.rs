@@ -1,8 +1,8 @@
-//! What a node remembers of the calls that its shards have answered, for people who look at the cluster.
+//! Records of the calls that this node's shards have served, for operators.
 //!
-//! - [`traffic`], [`last_calls`], [`version_counts`]: how calls fare, over time, by key and by version.
-//! - [`failures`], [`failed_functions`]: calls that did not end well, and keys that have no shard.
-//! - [`loads`]: how busy each shard is, for weighers.
+//! - [`traffic`], [`last_calls`], [`version_counts`]: call statistics over time, by key and by version.
+//! - [`failures`], [`failed_functions`]: failed calls, and keys that could not be mapped to a shard.
+//! - [`loads`]: the load of each shard, for weighers.
 //! - [`erased_keys`]: objects whose records the other nodes must drop.
 
 pub mod erased_keys;
@@ -17,39 +17,37 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_api::calendar::now_unix_ms;
-use shardloom_objects::timers::is_hosts;
-use shardloom_protocol::call::{Given, GuestRequest};
+use shardloom_objects::timers::is_internal;
+use shardloom_protocol::call::{GuestRequest, ReplySource};
 
 use self::erased_keys::ErasedKeys;
-use self::failures::{Failed, Failures};
-use self::last_calls::{Begun, LastCalls};
-use self::traffic::{MOMENT_S, Traffic};
-use super::errand::Errand;
-use super::outcome::{Outcome, STATUS_4XX, failure_code};
+use self::failures::{FailureLog, FailureReport};
+use self::last_calls::{CallInfo, LastCalls};
+use self::traffic::{INTERVAL_S, Traffic};
+use super::call_kind::CallKind;
+use super::outcome::{CallOutcome, STATUS_4XX, failure_code};
 use crate::problem::Code;
 use crate::telemetry::latencies::bucket_of;
-use crate::telemetry::traces::{Traced, Traces};
+use crate::telemetry::traces::{TraceContext, Traces};
 use crate::telemetry::workload_metrics::STATUS_5XX;
 use crate::view::Workload;
 
-/// All of it.
+/// All of a node's call records.
 #[derive(Debug)]
 pub struct CallRecords {
-    /// Those that did not end well.
-    pub failures: Failures,
-    /// How many there were of late, and how they fared.
+    pub failures: FailureLog,
+    /// Recent call counts, errors and latencies.
     pub traffic: Traffic,
-    /// The newest.
+    /// The most recent calls.
     pub last: LastCalls,
-    /// Those that somebody wants to see in all their parts.
+    /// The spans of traced calls.
     pub traces: Traces,
     /// Erasures that other nodes have not acknowledged yet.
     pub erased: ErasedKeys,
 }
 
 impl CallRecords {
-    /// Those of a node that has had no call.
-    pub fn new(failures: Failures) -> CallRecords {
+    pub fn new(failures: FailureLog) -> CallRecords {
         CallRecords {
             failures,
             traffic: Traffic::default(),
@@ -66,105 +64,112 @@ impl CallRecords {
     }
 }
 
-/// The moment that is under way.
-pub fn moment_now() -> u64 {
-    now_unix_ms() / (1000 * MOMENT_S)
+/// Returns the number of the current traffic interval.
+pub fn current_interval() -> u64 {
+    now_unix_ms() / (1000 * INTERVAL_S)
 }
 
-/// A call that has begun.
+/// Records one call from start to finish.
 #[derive(Debug)]
-pub struct Called {
+pub struct CallRecorder {
     records: Arc<CallRecords>,
     workload: Arc<Workload>,
-    /// None for what only arrives: it is remembered when it is carried out.
-    begun: Option<Begun>,
-    traced: Option<Box<Parts>>,
+    /// `None` for a call that only enqueues messages. Those are recorded when they are executed.
+    info: Option<CallInfo>,
+    trace: Option<Box<TracePhases>>,
     /// The call's key, if the call has erased its object.
     erased: Option<Box<str>>,
 }
 
-/// When the parts of a call were over that belongs to a trace.
+/// The times at which the phases of a traced call ended.
 #[derive(Debug)]
-struct Parts {
-    of: Traced,
+struct TracePhases {
+    context: TraceContext,
     queue: (Instant, Instant),
     guest: Option<Instant>,
     log: Instant,
 }
 
-impl Called {
-    /// Takes note of what is called.
+impl CallRecorder {
     pub fn new(
         records: &Arc<CallRecords>,
         workload: &Arc<Workload>,
         request: &GuestRequest,
-        errand: &Errand,
-    ) -> Called {
-        let method = match errand {
-            Errand::Timer(turn) if !is_hosts(&turn.name) => &turn.name,
+        kind: &CallKind,
+    ) -> CallRecorder {
+        let method = match kind {
+            CallKind::Timer(turn) if !is_internal(&turn.name) => &turn.name,
             _ => &request.method,
         };
-        let begun = errand.cause().map(|cause| Begun::new(&workload.name, &request.key, cause, method));
-        let traced = records.traces.of(&request.headers).map(|of| {
+        let info = kind.cause().map(|cause| CallInfo::new(&workload.name, &request.key, cause, method));
+        let traced = records.traces.context_from_headers(&request.headers).map(|context| {
             let now = Instant::now();
-            Box::new(Parts { of, queue: (now, now), guest: None, log: now })
+            Box::new(TracePhases { context, queue: (now, now), guest: None, log: now })
         });
-        Called { records: Arc::clone(records), workload: Arc::clone(workload), begun, traced, erased: None }
+        CallRecorder {
+            records: Arc::clone(records),
+            workload: Arc::clone(workload),
+            info,
+            trace: traced,
+            erased: None,
+        }
     }
 
-    /// Notes that the call has erased its object. Calls are recorded only after their commit, so the records
-    /// of this call and of those just before it are dropped when it ends.
-    pub fn note_erasure(&mut self, key: &str) {
+    /// Records that the call has erased its object. Calls are recorded only after their commit, so the
+    /// records of this call and of those just before it are dropped when it ends.
+    pub fn record_erasure(&mut self, key: &str) {
         self.erased = Some(key.into());
     }
 
-    /// Notes when the call was queued and had its turn, when its guest was done, if it has run, and when its
-    /// writes were in the log.
-    pub fn written(&mut self, queue: (Instant, Instant), (guest, log): (Option<Instant>, Instant)) {
-        if let Some(parts) = &mut self.traced {
-            (parts.queue, parts.guest, parts.log) = (queue, guest, log);
+    /// Records when the call was queued and started, when its guest finished (if it ran), and when its writes
+    /// were logged.
+    pub fn record_phases(&mut self, queue: (Instant, Instant), (guest, log): (Option<Instant>, Instant)) {
+        if let Some(phases) = &mut self.trace {
+            (phases.queue, phases.guest, phases.log) = (queue, guest, log);
         }
     }
 
-    /// Remembers how it has ended, if it has.
-    pub fn ended(&self, outcome: &Outcome, failed: Option<&Failed>, took: Duration) {
-        if let Some(Parts { of, queue, guest, log }) = self.traced.as_deref() {
-            let part = |name, from, to| self.records.traces.part(of, name, (from, to), Vec::new());
+    /// Records the call's outcome, if it is final.
+    pub fn record_outcome(&self, outcome: &CallOutcome, failed: Option<&FailureReport>, took: Duration) {
+        if let Some(TracePhases { context, queue, guest, log }) = self.trace.as_deref() {
+            let record_span =
+                |name, from, to| self.records.traces.record_span(context, name, (from, to), Vec::new());
             let ran = guest.unwrap_or(queue.1);
-            part("queue", queue.0, queue.1);
-            part("guest", queue.1, ran);
-            part("log", ran, *log);
-            part("quorum", *log, Instant::now());
+            record_span("queue", queue.0, queue.1);
+            record_span("guest", queue.1, ran);
+            record_span("log", ran, *log);
+            record_span("quorum", *log, Instant::now());
         }
-        failed.inspect(|failed| self.records.failures.note(failed));
+        failed.inspect(|failed| self.records.failures.record(failed));
         if let Some(key) = &self.erased {
             return self.records.forget(&self.workload.name, key);
         }
-        let outcome = failed.map(|failed| named(&failed.what.outcome)).or_else(|| told(outcome));
-        let (Some(begun), Some(outcome)) = (&self.begun, outcome) else { return };
-        self.records.last.add(begun, (outcome, self.workload.version), (now_unix_ms(), micros(took)));
+        let outcome =
+            failed.map(|failed| intern_outcome(&failed.failure.outcome)).or_else(|| outcome_name(outcome));
+        let (Some(info), Some(outcome)) = (&self.info, outcome) else { return };
+        self.records.last.add(info, (outcome, self.workload.version), (now_unix_ms(), micros(took)));
     }
 
-    /// Counts it.
-    pub fn count(&self, failed: bool, took: Duration) {
-        self.records.traffic.note(moment_now(), &self.workload.name, failed, bucket_of(micros(took)));
+    /// Adds the call to the traffic statistics.
+    pub fn record_traffic(&self, failed: bool, took: Duration) {
+        self.records.traffic.record(current_interval(), &self.workload.name, failed, bucket_of(micros(took)));
     }
 }
 
-/// What a caller has heard; nothing where the call is still to be carried out, or was before.
-fn told(outcome: &Outcome) -> Option<&'static str> {
+/// Returns the outcome's name, or `None` if the call has yet to be executed or was executed earlier.
+fn outcome_name(outcome: &CallOutcome) -> Option<&'static str> {
     match outcome {
-        Outcome::Ran { given: Given::Before, .. } | Outcome::NotRun | Outcome::Lost => None,
-        Outcome::Ran { answer: Ok(_), .. } => Some("ok"),
-        Outcome::Ran { answer: Err(failure), .. } => Some(failure_code(failure).name()),
-        Outcome::Failed(problem) => Some(problem.code.name()),
+        CallOutcome::Ran { given: ReplySource::Before, .. } | CallOutcome::NotRun | CallOutcome::Lost => None,
+        CallOutcome::Ran { answer: Ok(_), .. } => Some("ok"),
+        CallOutcome::Ran { answer: Err(failure), .. } => Some(failure_code(failure).name()),
+        CallOutcome::Failed(problem) => Some(problem.code.name()),
     }
 }
 
-/// The outcome of a failure, by a word that need not be kept.
-fn named(outcome: &str) -> &'static str {
-    let of_status = [STATUS_4XX, STATUS_5XX].into_iter().find(|word| *word == outcome);
-    of_status.unwrap_or_else(|| Code::of_name(outcome).name())
+/// Converts a failure's outcome name to a static string, to avoid storing a copy.
+fn intern_outcome(outcome: &str) -> &'static str {
+    let status_name = [STATUS_4XX, STATUS_5XX].into_iter().find(|name| *name == outcome);
+    status_name.unwrap_or_else(|| Code::from_name(outcome).name())
 }
 
 fn micros(took: Duration) -> u64 {

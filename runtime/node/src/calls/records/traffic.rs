@@ -1,29 +1,27 @@
-//! How the calls of this node's shards have fared over the last minutes, moment by moment.
+//! Call statistics of this node's shards for the last few minutes, in fixed intervals.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
-use crate::telemetry::latencies::end_of;
+use crate::telemetry::latencies::upper_bound;
 
-/// How long a moment is, in seconds: short enough to see when something began, long enough for few of them.
-pub const MOMENT_S: u64 = 10;
-/// Moments that are kept, the one that is under way among them: ten minutes.
-const MOMENTS_MAX: usize = 61;
+/// The length of an interval in seconds: short enough to show when a problem began, and long enough to need
+/// few intervals.
+pub const INTERVAL_S: u64 = 10;
+/// The number of intervals to retain, including the current one. They cover ten minutes.
+const INTERVALS_MAX: usize = 61;
 
-/// What was counted of some calls.
+/// Statistics for a set of calls.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Count {
-    /// How many there were.
+pub struct CallStats {
     pub calls: u64,
-    /// How many of them have failed.
     pub errors: u64,
-    /// How many took less than so many microseconds, and not less than the key before.
+    /// A latency histogram: call counts by exclusive upper bound, in microseconds.
     pub latencies: BTreeMap<u64, u64>,
 }
 
-impl Count {
-    /// Adds others.
-    pub fn add(&mut self, other: &Count) {
+impl CallStats {
+    pub fn add(&mut self, other: &CallStats) {
         self.calls += other.calls;
         self.errors += other.errors;
         for (below, calls) in &other.latencies {
@@ -32,58 +30,60 @@ impl Count {
     }
 }
 
-/// The calls that have ended within one moment.
+/// The calls that ended within one interval.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Moment {
-    /// When it began, in moments since 1970.
+pub struct TrafficInterval {
+    /// The interval's start, in intervals since the Unix epoch.
     pub number: u64,
-    /// Calls that clients have sent here and that reached no component.
-    pub refused: u64,
-    /// The others, by their workloads.
-    pub workloads: BTreeMap<String, Count>,
+    /// Client calls that this node received and that reached no component.
+    pub rejected: u64,
+    /// All other calls, by workload.
+    pub workloads: BTreeMap<String, CallStats>,
 }
 
-/// The last moments.
+/// The most recent intervals.
 #[derive(Debug, Default)]
-pub struct Traffic(Mutex<VecDeque<Moment>>);
+pub struct Traffic(Mutex<VecDeque<TrafficInterval>>);
 
 impl Traffic {
-    /// Counts a call that has ended in that moment, by its bucket of latencies.
-    pub fn note(&self, moment: u64, workload: &str, failed: bool, bucket: usize) {
-        self.within(moment, |moment| {
-            if !moment.workloads.contains_key(workload) {
-                moment.workloads.insert(workload.to_owned(), Count::default());
+    /// Counts a call that ended in `interval`, in the given latency bucket.
+    pub fn record(&self, interval: u64, workload: &str, failed: bool, bucket: usize) {
+        self.with_interval(interval, |interval| {
+            if !interval.workloads.contains_key(workload) {
+                interval.workloads.insert(workload.to_owned(), CallStats::default());
             }
-            let Some(count) = moment.workloads.get_mut(workload) else { return };
+            let Some(count) = interval.workloads.get_mut(workload) else { return };
             count.calls += 1;
             count.errors += u64::from(failed);
-            *count.latencies.entry(end_of(bucket)).or_default() += 1;
+            *count.latencies.entry(upper_bound(bucket)).or_default() += 1;
         });
     }
 
     /// Counts a call that could not be served.
-    pub fn refuse(&self, moment: u64) {
-        self.within(moment, |moment| moment.refused += 1);
+    pub fn record_rejection(&self, interval: u64) {
+        self.with_interval(interval, |interval| interval.rejected += 1);
     }
 
-    /// All moments before that one, without a gap, the oldest first.
-    pub fn before(&self, moment: u64) -> Vec<Moment> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = moment.saturating_sub(MOMENTS_MAX as u64 - 1);
-        let of = |number| kept.iter().find(|moment| moment.number == number).cloned();
-        (first..moment).map(|number| of(number).unwrap_or(Moment { number, ..Moment::default() })).collect()
+    /// Returns all intervals before `interval`, oldest first and without gaps.
+    pub fn before(&self, interval: u64) -> Vec<TrafficInterval> {
+        let retained = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = interval.saturating_sub(INTERVALS_MAX as u64 - 1);
+        let find = |number| retained.iter().find(|interval| interval.number == number).cloned();
+        (first..interval)
+            .map(|number| find(number).unwrap_or(TrafficInterval { number, ..TrafficInterval::default() }))
+            .collect()
     }
 
-    fn within(&self, number: u64, count: impl FnOnce(&mut Moment)) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // A wall clock that is set back adds to the last moment.
-        if kept.back().is_none_or(|last| last.number < number) {
-            kept.push_back(Moment { number, ..Moment::default() });
+    fn with_interval(&self, number: u64, count: impl FnOnce(&mut TrafficInterval)) {
+        let mut retained = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // If the wall clock is set back, calls are added to the last interval.
+        if retained.back().is_none_or(|last| last.number < number) {
+            retained.push_back(TrafficInterval { number, ..TrafficInterval::default() });
         }
-        while kept.len() > MOMENTS_MAX {
-            kept.pop_front();
+        while retained.len() > INTERVALS_MAX {
+            retained.pop_front();
         }
-        if let Some(last) = kept.back_mut() {
+        if let Some(last) = retained.back_mut() {
             count(last);
         }
     }
@@ -95,28 +95,28 @@ mod tests {
     use crate::telemetry::latencies::bucket_of;
 
     #[test]
-    fn calls_are_counted_in_their_moment_and_moments_follow_without_a_gap() {
+    fn intervals_have_no_gaps() {
         let traffic = Traffic::default();
-        traffic.note(100, "w", false, bucket_of(5));
-        traffic.note(100, "w", true, bucket_of(900));
-        traffic.refuse(102);
-        traffic.note(103, "w", false, bucket_of(5));
-        let moments = traffic.before(103);
-        assert_eq!(moments.len(), MOMENTS_MAX - 1);
-        let [.., first, none, refused] = &*moments else { panic!("{moments:?}") };
+        traffic.record(100, "w", false, bucket_of(5));
+        traffic.record(100, "w", true, bucket_of(900));
+        traffic.record_rejection(102);
+        traffic.record(103, "w", false, bucket_of(5));
+        let intervals = traffic.before(103);
+        assert_eq!(intervals.len(), INTERVALS_MAX - 1);
+        let [.., first, none, rejected] = &*intervals else { panic!("{intervals:?}") };
         let count = &first.workloads["w"];
         assert_eq!((first.number, count.calls, count.errors, count.latencies[&6]), (100, 2, 1, 1));
         assert_eq!((none.number, none.workloads.len()), (101, 0));
-        assert_eq!((refused.number, refused.refused), (102, 1));
+        assert_eq!((rejected.number, rejected.rejected), (102, 1));
     }
 
     #[test]
-    fn old_moments_go() {
+    fn old_intervals_are_evicted() {
         let traffic = Traffic::default();
         for number in 0..1_000 {
-            traffic.refuse(number);
+            traffic.record_rejection(number);
         }
-        assert_eq!(traffic.0.lock().unwrap().len(), MOMENTS_MAX);
-        assert!(traffic.before(1_000).iter().all(|moment| moment.refused == 1));
+        assert_eq!(traffic.0.lock().unwrap().len(), INTERVALS_MAX);
+        assert!(traffic.before(1_000).iter().all(|interval| interval.rejected == 1));
     }
 }

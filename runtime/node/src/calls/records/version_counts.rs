@@ -1,36 +1,35 @@
-//! How the versions of each workload fare on this node: calls, errors, and how long they took. Counted anew
-//! from each activation on, so that versions that run side by side are held against each other over the same
-//! time.
+//! Per-version call counts, errors and latencies on this node. Counting restarts with each activation, so
+//! that versions that run side by side are compared over the same period.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use shardloom_protocol::call::{Executed, Given, GuestFailure, GuestReply};
+use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, ReplySource};
 use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::trailers;
 
-use super::Called;
-use super::failures::Failed;
-use crate::calls::outcome::Outcome;
+use super::CallRecorder;
+use super::failures::FailureReport;
+use crate::calls::outcome::CallOutcome;
 use crate::problem::Code;
 use crate::telemetry::latencies::{BUCKETS, bucket_of};
 use crate::view::{View, Workload};
 
-/// From this status on an answer of a component of wasi:http is an error.
+/// The lowest HTTP status that counts as an error of the component.
 pub const HTTP_ERRORS_FROM: u16 = 500;
 
-/// The statuses of gRPC that say so: unknown, unimplemented, internal, unavailable, data loss.
+/// The gRPC statuses that count as errors: unknown, unimplemented, internal, unavailable and data loss.
 const GRPC_ERRORS: [&str; 5] = ["2", "12", "13", "14", "15"];
 
-/// What is counted, by the workload's name: two versions of each at most.
+/// The counters by workload name, for at most two versions of each.
 #[derive(Debug, Default)]
-pub struct VersionCounts(Mutex<BTreeMap<String, Vec<Arc<Counts>>>>);
+pub struct VersionCounts(Mutex<BTreeMap<String, Vec<Arc<VersionCounters>>>>);
 
-/// One version since one activation.
+/// The counters of one version since one activation.
 #[derive(Debug)]
-pub struct Counts {
+pub struct VersionCounters {
     version: u64,
     activation: u64,
     calls: AtomicU64,
@@ -38,52 +37,50 @@ pub struct Counts {
     latencies: [AtomicU64; BUCKETS],
 }
 
-/// A call that a version has begun.
+/// Tracks a started call until its result is counted.
 #[derive(Debug)]
-pub struct Tally {
-    /// Where it is counted.
-    pub counts: Arc<Counts>,
-    /// For whom it is remembered.
-    pub called: Called,
-    /// When its shard turned to it.
-    pub since: Instant,
-    /// What has gone wrong, if anything has.
-    pub failed: Option<Box<Failed>>,
+pub struct CallTracker {
+    pub counts: Arc<VersionCounters>,
+    pub recorder: CallRecorder,
+    /// When the shard task started the call.
+    pub started_at: Instant,
+    /// Set if the call failed.
+    pub failure: Option<Box<FailureReport>>,
 }
 
 impl VersionCounts {
-    /// Where the workload's calls are counted at its version.
-    pub fn of(&self, workload: &Workload) -> Arc<Counts> {
-        let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_name = counted.entry(workload.name.clone()).or_default();
-        if let Some(found) = of_name.iter().find(|counts| counts.is_of(workload)) {
+    /// Returns the counters for this version of the workload.
+    pub fn for_version(&self, workload: &Workload) -> Arc<VersionCounters> {
+        let mut by_name = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let versions = by_name.entry(workload.name.clone()).or_default();
+        if let Some(found) = versions.iter().find(|counts| counts.is_for(workload)) {
             return Arc::clone(found);
         }
-        let counts = Arc::new(Counts::new(workload));
-        // A call that goes by what is over is counted by nobody.
-        if of_name.iter().all(|other| other.activation <= workload.activation) {
-            of_name.retain(|other| other.activation == workload.activation);
-            of_name.push(Arc::clone(&counts));
+        let counts = Arc::new(VersionCounters::new(workload));
+        // A call from an outdated activation gets counters that are not stored.
+        if versions.iter().all(|other| other.activation <= workload.activation) {
+            versions.retain(|other| other.activation == workload.activation);
+            versions.push(Arc::clone(&counts));
         }
         counts
     }
 
-    /// What is counted of the workload of this name since its newest activation that has had calls here.
+    /// Returns the workload's counts since its newest activation that has had calls on this node.
     pub fn read(&self, name: &str) -> Vec<VersionCount> {
-        let counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        counted.get(name).into_iter().flatten().map(|counts| counts.read()).collect()
+        let by_name = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        by_name.get(name).into_iter().flatten().map(|counts| counts.read()).collect()
     }
 
-    /// Lets go of names that are deployed no more.
-    pub fn follow(&self, view: &View) {
-        let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        counted.retain(|name, _| view.workloads.contains_key(name));
+    /// Drops the counters of workloads that are no longer deployed.
+    pub fn retain_deployed(&self, view: &View) {
+        let mut by_name = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        by_name.retain(|name, _| view.workloads.contains_key(name));
     }
 }
 
-impl Counts {
-    fn new(workload: &Workload) -> Counts {
-        Counts {
+impl VersionCounters {
+    fn new(workload: &Workload) -> VersionCounters {
+        VersionCounters {
             version: workload.version,
             activation: workload.activation,
             calls: AtomicU64::new(0),
@@ -92,13 +89,13 @@ impl Counts {
         }
     }
 
-    /// Whether this counts the workload's calls at its version.
-    pub fn is_of(&self, workload: &Workload) -> bool {
+    /// Returns whether these are the counters for this version and activation.
+    pub fn is_for(&self, workload: &Workload) -> bool {
         (self.version, self.activation) == (workload.version, workload.activation)
     }
 
-    /// A response that counts as given has broken off, by the version's own doing.
-    pub fn broken_off(&self) {
+    /// Counts an error for a response that was already counted, and that the version then aborted.
+    pub fn record_aborted_response(&self) {
         self.errors.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -113,16 +110,16 @@ impl Counts {
     }
 }
 
-impl Tally {
-    /// Counts the call, whose result may leave now.
-    pub fn note(&self, outcome: &Outcome) {
-        let took = self.since.elapsed();
-        self.called.ended(outcome, self.failed.as_deref(), took);
-        if judged(outcome).is_none() {
+impl CallTracker {
+    /// Counts the call when its result is released.
+    pub fn record(&self, outcome: &CallOutcome) {
+        let took = self.started_at.elapsed();
+        self.recorder.record_outcome(outcome, self.failure.as_deref(), took);
+        if is_version_error(outcome).is_none() {
             return;
         }
-        let failed = self.failed.is_some();
-        self.called.count(failed, took);
+        let failed = self.failure.is_some();
+        self.recorder.record_traffic(failed, took);
         self.counts.calls.fetch_add(1, Ordering::Relaxed);
         self.counts.errors.fetch_add(u64::from(failed), Ordering::Relaxed);
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
@@ -130,22 +127,22 @@ impl Tally {
     }
 }
 
-/// Whether a call of gRPC says that the service has failed, not its caller.
+/// Returns whether a gRPC reply reports a fault of the service, as opposed to the caller.
 fn grpc_failed(reply: &GuestReply) -> bool {
     let status = trailers::field(&reply.headers, "grpc-status");
     status.is_some_and(|status| GRPC_ERRORS.contains(&status))
 }
 
-/// Whether the version has failed; none if it has said nothing. That it refuses what a caller asks for is no
-/// error.
-pub fn judged(outcome: &Outcome) -> Option<bool> {
+/// Returns whether the outcome is an error of the version, or `None` if the version produced no result.
+/// Rejecting a caller's request is not an error.
+pub fn is_version_error(outcome: &CallOutcome) -> Option<bool> {
     match outcome {
-        Outcome::Ran { given: Given::Before, .. } | Outcome::NotRun | Outcome::Lost => None,
-        Outcome::Ran { answer: Ok(reply), .. } => {
+        CallOutcome::Ran { given: ReplySource::Before, .. } | CallOutcome::NotRun | CallOutcome::Lost => None,
+        CallOutcome::Ran { answer: Ok(reply), .. } => {
             Some(reply.status >= HTTP_ERRORS_FROM || grpc_failed(reply))
         }
-        Outcome::Ran { answer: Err(failure), .. } => Some(matches!(failure, GuestFailure::Failed(_))),
-        Outcome::Failed(problem) => match problem.code {
+        CallOutcome::Ran { answer: Err(failure), .. } => Some(matches!(failure, GuestFailure::Failed(_))),
+        CallOutcome::Failed(problem) => match problem.code {
             Code::GuestTrap | Code::GuestLimit | Code::GuestTimeout | Code::NoResponse | Code::Internal => {
                 Some(true)
             }
@@ -167,8 +164,8 @@ mod tests {
     use crate::problem::Problem;
 
     fn workload(version: u64, activation: u64) -> Workload {
-        let spec = WorkloadSpec::of(Digest([1; 32]));
-        let (name, kept) = ("w".to_owned(), Vec::new());
+        let spec = WorkloadSpec::new(Digest([1; 32]));
+        let (name, retained) = ("w".to_owned(), Vec::new());
         Workload {
             name,
             version,
@@ -177,50 +174,50 @@ mod tests {
             canary: None,
             deployed: 0,
             since: activation,
-            kept,
+            retained,
             secrets: Arc::default(),
         }
     }
 
     #[test]
-    fn versions_side_by_side_are_counted_from_the_same_activation_on() {
+    fn counting_restarts_with_activation() {
         let counts = VersionCounts::default();
-        counts.of(&workload(1, 5)).calls.fetch_add(7, Ordering::Relaxed);
-        let (current, canary) = (counts.of(&workload(1, 9)), counts.of(&workload(2, 9)));
-        assert!(Arc::ptr_eq(&canary, &counts.of(&workload(2, 9))));
+        counts.for_version(&workload(1, 5)).calls.fetch_add(7, Ordering::Relaxed);
+        let (current, canary) = (counts.for_version(&workload(1, 9)), counts.for_version(&workload(2, 9)));
+        assert!(Arc::ptr_eq(&canary, &counts.for_version(&workload(2, 9))));
         current.calls.fetch_add(1, Ordering::Relaxed);
-        counts.of(&workload(1, 5)).calls.fetch_add(1, Ordering::Relaxed);
+        counts.for_version(&workload(1, 5)).calls.fetch_add(1, Ordering::Relaxed);
         let read: Vec<(u64, u64, u64)> =
             counts.read("w").iter().map(|count| (count.version, count.activation, count.calls)).collect();
         assert_eq!(read, [(1, 9, 1), (2, 9, 0)]);
     }
 
     #[test]
-    fn an_error_is_what_the_version_did_wrong() {
+    fn only_version_faults_are_errors() {
         let ran = |status, given, failure: Option<GuestFailure>| {
             let reply = GuestReply { status, headers: Vec::new(), body: Bytes::new() };
-            Outcome::Ran { epoch: Epoch(1), version: 1, given, answer: failure.map_or(Ok(reply), Err) }
+            CallOutcome::Ran { epoch: Epoch(1), version: 1, given, answer: failure.map_or(Ok(reply), Err) }
         };
         let with = |name: &str, value: &str| {
             let headers = vec![(name.to_owned(), value.to_owned())];
             let answer = Ok(GuestReply { status: 200, headers, body: Bytes::new() });
-            Outcome::Ran { epoch: Epoch(1), version: 1, given: Given::Now, answer }
+            CallOutcome::Ran { epoch: Epoch(1), version: 1, given: ReplySource::Now, answer }
         };
-        let failed = |code| Outcome::Failed(Problem::new(code, "x"));
+        let failed = |code| CallOutcome::Failed(Problem::new(code, "x"));
         for (outcome, expected) in [
-            (ran(200, Given::Now, None), Some(false)),
-            (ran(503, Given::Now, None), Some(true)),
-            (ran(503, Given::Before, None), None),
+            (ran(200, ReplySource::Now, None), Some(false)),
+            (ran(503, ReplySource::Now, None), Some(true)),
+            (ran(503, ReplySource::Before, None), None),
             (with("trailer:grpc-status", "13"), Some(true)),
             (with("grpc-status", "5"), Some(false)),
-            (ran(200, Given::Now, Some(GuestFailure::NotFound("x".into()))), Some(false)),
-            (ran(200, Given::Now, Some(GuestFailure::Failed("x".into()))), Some(true)),
+            (ran(200, ReplySource::Now, Some(GuestFailure::NotFound("x".into()))), Some(false)),
+            (ran(200, ReplySource::Now, Some(GuestFailure::Failed("x".into()))), Some(true)),
             (failed(Code::GuestTrap), Some(true)),
             (failed(Code::NoResponse), Some(true)),
             (failed(Code::DiskFull), None),
-            (Outcome::NotRun, None),
+            (CallOutcome::NotRun, None),
         ] {
-            assert_eq!(judged(&outcome), expected, "{outcome:?}");
+            assert_eq!(is_version_error(&outcome), expected, "{outcome:?}");
         }
     }
 }

@@ -7,11 +7,11 @@ use shardloom_cluster::clock;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::{Epoch, NodeId};
 use shardloom_sharding::requests::attempts::PeerClock;
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::detours::Detours;
 use super::peer_clocks::LIMITS_SINCE;
+use super::relays::Relays;
 use crate::cluster::ClusterClient;
 
 /// The age at which an idle peer is polled. The allowance for clock drift is 100 ms by then.
@@ -21,7 +21,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest interval between two checks: the view may change many times per second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-impl Detours {
+impl Relays {
     /// Requests a reading from the owner of `epoch`, through a relay if necessary.
     pub(super) async fn read_clock(
         &self,
@@ -31,7 +31,7 @@ impl Detours {
         deadline: Instant,
     ) -> Option<PeerClock> {
         let request = PeerRequest::Clock.encode().ok()?;
-        let reply = self.request(cluster, (node, Class::Control), request, deadline).await.ok()?;
+        let reply = self.request(cluster, (node, TrafficClass::Control), request, deadline).await.ok()?;
         self.store_reply(node, epoch, &reply)
     }
 
@@ -48,7 +48,9 @@ impl Detours {
             changed.mark_unchanged();
             join_all(self.due_for_poll(cluster).into_iter().map(async |node| {
                 let deadline = Instant::now() + POLL_TIMEOUT;
-                if let Ok(reply) = cluster.request(node, Class::Control, request.clone(), deadline).await {
+                if let Ok(reply) =
+                    cluster.request(node, TrafficClass::Control, request.clone(), deadline).await
+                {
                     self.store_reply(node, Epoch(0), &reply);
                 }
             }))
@@ -60,7 +62,7 @@ impl Detours {
 
     fn due_for_poll(&self, cluster: &ClusterClient) -> Vec<NodeId> {
         let (view, now) = (cluster.view(), clock::now());
-        if view.formats < LIMITS_SINCE {
+        if view.format_level < LIMITS_SINCE {
             return Vec::new();
         }
         let clocks = &mut self.peers().clocks;

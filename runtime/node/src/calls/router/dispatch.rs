@@ -1,4 +1,4 @@
-//! Handing a call to the shard task on this node.
+//! Dispatches a call to a shard task on this node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,120 +15,126 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::calls::attempt::Attempt;
-use crate::calls::errand::Errand;
-use crate::calls::outcome::{Answer, Outcome, Place};
-use crate::calls::slots::{QueueFull, Slots};
-use crate::calls::task::Job;
-use crate::calls::ticket::{Needs, Ticket};
-use crate::calls::trip::{Step, Taken};
+use crate::calls::call_kind::CallKind;
+use crate::calls::cancel_handle::{CallInput, CancelHandle};
+use crate::calls::outcome::{CallLocation, CallOutcome, CallResponse};
+use crate::calls::route_state::{CallRequest, RouteStep};
+use crate::calls::slots::{QueueFull, ShardSlots};
+use crate::calls::task::QueuedCall;
 use crate::problem::{Code, Problem};
 use crate::view::Workload;
 
-/// So long before its deadline a call that has not begun is given up: whoever has passed it on still hears
-/// that it never ran.
-const GIVEN_UP_BEFORE: Duration = Duration::from_millis(100);
+/// A queued call is cancelled this long before its deadline, so that the forwarding node learns in time that
+/// it did not run.
+const CANCEL_MARGIN: Duration = Duration::from_millis(100);
 
 /// Queues the call and waits for its outcome, at most until the call's deadline.
 ///
 /// # Cancel safety
-/// Where the caller goes away, the call runs all the same if it has started; else it never does.
+/// If the future is dropped, a call that has started runs to completion, and a queued call never starts.
 pub async fn dispatch(
-    slots: &Slots,
+    slots: &ShardSlots,
     shard: ShardId,
     permit: CallPermit,
     workload: &Arc<Workload>,
-    taken: &Taken,
+    call: &CallRequest,
     attempt: Attempt,
     limit: Option<StartLimit>,
-) -> Step<Result<Answer, Problem>> {
+) -> RouteStep<Result<CallResponse, Problem>> {
     let (node, epoch) = (slots.node(), permit.epoch());
     // From here on, every setting comes from the version that runs on this shard.
-    let workload = &workload.on(shard);
-    if Instant::now() >= taken.deadline {
-        return Step::Done(Err(too_late(Executed::No).at(epoch)));
+    let workload = &workload.on_shard(shard);
+    if Instant::now() >= call.deadline {
+        return RouteStep::Done(Err(deadline_exceeded(Executed::No).with_epoch(epoch)));
     }
     let now = Instant::now();
-    let mut begins_until = taken.deadline - GIVEN_UP_BEFORE.min((taken.deadline - now) / 10);
+    let mut start_deadline = call.deadline - CANCEL_MARGIN.min((call.deadline - now) / 10);
     if let Some(limit) = limit {
-        begins_until = begins_until.min(now + limit.deadline.time.since(clock::now()));
+        start_deadline = start_deadline.min(now + limit.deadline.time.since(clock::now()));
     }
     let (reply, mut outcome) = oneshot::channel();
-    let ticket = Arc::new(Ticket::new(Needs {
-        request: Arc::clone(&taken.request),
-        errand: taken.errand.clone(),
-        by: taken.by.clone(),
-        exchange: taken.exchange.clone(),
-        room: taken.room.clone(),
+    let cancel_handle = Arc::new(CancelHandle::new(CallInput {
+        request: Arc::clone(&call.request),
+        kind: call.kind.clone(),
+        identity: call.identity.clone(),
+        bodies: call.bodies.clone(),
+        in_flight: call.in_flight.clone(),
     }));
-    let (reading, name) = match workload.spec.state_scope {
-        _ if taken.errand.arrives() => (None, TaskName::arrivals(&workload.name)),
-        _ if is_question(workload, taken) => {
-            let (reading, name) = slots.objects().ask(workload, shard, &taken.request.key);
-            (Some(reading), name)
+    let (query_guard, name) = match workload.spec.state_scope {
+        _ if call.kind.is_enqueue() => (None, TaskName::arrivals(&workload.name)),
+        _ if is_query(workload, call) => {
+            let (query_guard, name) = slots.object_locks().register_query(workload, shard, &call.request.key);
+            (Some(query_guard), name)
         }
-        StateScope::Object => (None, TaskName::object(&workload.name, &taken.request.key)),
+        StateScope::Object => (None, TaskName::object(&workload.name, &call.request.key)),
         StateScope::Shard => (None, TaskName::workload(&workload.name)),
     };
-    let job = Job {
+    let queued = QueuedCall {
         permit,
-        id: taken.id,
-        arrives: taken.errand.arrives(),
-        reading,
+        id: call.id,
+        is_enqueue: call.kind.is_enqueue(),
+        query: query_guard,
         request: OnceLock::new(),
         attempt,
         workload: Arc::clone(workload),
-        deadline: taken.deadline.into_std(),
+        deadline: call.deadline.into_std(),
         limit,
-        ticket: Arc::clone(&ticket),
+        cancel_handle: Arc::clone(&cancel_handle),
         reply,
-        queued: std::time::Instant::now(),
-        ran: OnceLock::new(),
+        queued_at: std::time::Instant::now(),
+        guest_finished_at: OnceLock::new(),
     };
-    let _waiting = Waiting(&ticket);
-    if slots.submit(shard, &name, job) == Err(QueueFull) {
+    let _cancel_guard = CancelOnDrop(&cancel_handle);
+    if slots.submit(shard, &name, queued) == Err(QueueFull) {
         let full = format!("shard {shard}: call queue is full (`limits.shard_queue_calls_max`)");
-        return Step::Done(Err(Problem::new(Code::Overloaded, full).at(epoch)));
+        return RouteStep::Done(Err(Problem::new(Code::Overloaded, full).with_epoch(epoch)));
     }
-    let ended = match timeout_at(begins_until, &mut outcome).await {
-        Err(_) if ticket.cross_out() => return Step::Done(Err(too_late(Executed::No).at(epoch))),
-        Err(_) => timeout_at(taken.deadline, outcome).await,
-        ended => ended,
-    };
-    stages::step().await;
-    match ended {
-        Ok(Ok(Outcome::Ran { epoch, version, given, answer })) => {
-            Step::Done(Ok(Answer { place: Place { node, shard, epoch, version, given }, said: answer }))
+    let result = match timeout_at(start_deadline, &mut outcome).await {
+        Err(_) if cancel_handle.cancel() => {
+            return RouteStep::Done(Err(deadline_exceeded(Executed::No).with_epoch(epoch)));
         }
-        Ok(Ok(Outcome::NotRun)) => Step::AgainLater,
-        Ok(Ok(Outcome::Lost)) => Step::AgainInDoubt,
-        Ok(Ok(Outcome::Failed(problem))) => Step::Done(Err(problem)),
-        // The task ended with the call in its hands: the process is going down.
-        Ok(Err(_)) if ticket.cross_out() => Step::AgainLater,
-        Ok(Err(_)) => Step::Done(Err(Problem::new(Code::OwnerLost, "the node is shutting down").at(epoch))),
-        Err(_) => Step::Done(Err(too_late(Executed::Unknown).at(epoch))),
+        Err(_) => timeout_at(call.deadline, outcome).await,
+        result => result,
+    };
+    stages::yield_if_busy().await;
+    match result {
+        Ok(Ok(CallOutcome::Ran { epoch, version, given, answer })) => RouteStep::Done(Ok(CallResponse {
+            location: CallLocation { node, shard, epoch, version, given },
+            result: answer,
+        })),
+        Ok(Ok(CallOutcome::NotRun)) => RouteStep::RetryLater,
+        Ok(Ok(CallOutcome::Lost)) => RouteStep::RetryInDoubt,
+        Ok(Ok(CallOutcome::Failed(problem))) => RouteStep::Done(Err(problem)),
+        // The task exited without replying, so the process is shutting down.
+        Ok(Err(_)) if cancel_handle.cancel() => RouteStep::RetryLater,
+        Ok(Err(_)) => {
+            RouteStep::Done(Err(Problem::new(Code::OwnerLost, "the node is shutting down").with_epoch(epoch)))
+        }
+        Err(_) => RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch))),
     }
 }
 
-/// Whether a call may write nothing: by how it was made, or by its deploy.
-fn is_question(workload: &Workload, taken: &Taken) -> bool {
-    match taken.errand {
-        Errand::Question(_) => true,
-        Errand::Call => workload.is_read_only(&taken.request.method),
+/// Returns whether a call is read-only, either as a query or because its deploy declares the method
+/// read-only.
+fn is_query(workload: &Workload, call: &CallRequest) -> bool {
+    match call.kind {
+        CallKind::Query(_) => true,
+        CallKind::Call => workload.is_read_only(&call.request.method),
         _ => false,
     }
 }
 
-/// Somebody who waits for a call. Once nobody does, it does not begin: others wait behind it.
-struct Waiting<'a>(&'a Ticket<Needs>);
+/// Cancels a queued call when its caller stops waiting, so that it does not delay the calls behind it.
+struct CancelOnDrop<'a>(&'a CancelHandle<CallInput>);
 
-impl Drop for Waiting<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.cross_out();
+        self.0.cancel();
     }
 }
 
-/// The deadline has passed.
-pub fn too_late(executed: Executed) -> Problem {
+/// Returns the error for a call whose deadline has passed.
+pub fn deadline_exceeded(executed: Executed) -> Problem {
     let detail = match executed {
         Executed::No => "the deadline passed before the call started",
         Executed::RolledBack | Executed::Unknown => "the deadline passed while the call was in flight",

@@ -5,20 +5,14 @@ use std::sync::Arc;
 use crate::problem::{Code, Problem};
 use crate::view::{View, Workload};
 
-/// The workload of this name, if it takes calls.
-///
-/// # Errors
-/// There is none, or its state is being restored.
-pub fn workload(view: &View, name: &str) -> Result<Arc<Workload>, Problem> {
+/// Returns the workload with this name. Fails if it is not deployed or is being restored.
+pub fn lookup_workload(view: &View, name: &str) -> Result<Arc<Workload>, Problem> {
     let workload = view.workloads.get(name).ok_or_else(|| not_deployed(view, name))?;
     check_not_restoring(view, name)?;
     Ok(Arc::clone(workload))
 }
 
-/// Checks that the state of a workload is complete. Calls and listings must not see a partial restore.
-///
-/// # Errors
-/// The workload is being restored.
+/// Checks that a workload is not being restored. Calls and listings must not see a partial restore.
 pub fn check_not_restoring(view: &View, name: &str) -> Result<(), Problem> {
     if view.restores.holds(name) {
         let message = format!("{name} is being restored from a backup: retry when that has finished");
@@ -27,7 +21,7 @@ pub fn check_not_restoring(view: &View, name: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// What is said of a workload that this node does not know.
+/// Returns the error for a workload that this node does not know.
 pub fn not_deployed(view: &View, name: &str) -> Problem {
     if view.operations.check_unlocked(name).is_err() {
         let message =

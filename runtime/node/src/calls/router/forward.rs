@@ -1,4 +1,4 @@
-//! Sending a call on to its shard's owner.
+//! Forwards a call to its shard's owner.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,91 +6,99 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_cluster::clock;
-use shardloom_control::Level;
+use shardloom_control::FormatLevel;
 use shardloom_protocol::call::{Call, CallReply, Executed, GuestRequest};
 use shardloom_protocol::peer::PeerReply;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::requests::attempts::{PeerClock, StartLimit};
-use shardloom_transport::{Class, PeerOptions};
+use shardloom_transport::{PeerOptions, TrafficClass};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::detours::{Detours, Path};
-use super::dispatch::too_late;
+use super::dispatch::deadline_exceeded;
 use super::peer_clocks::{LIMITS_SINCE, UPDATE_AGE};
+use super::relays::{PeerPath, Relays};
 use crate::calls::attempt::Attempt;
-use crate::calls::errand::Errand;
-use crate::calls::outcome::{Answer, Place, to_wire};
-use crate::calls::trip::{Owner, Step, Taken, Trip};
+use crate::calls::call_kind::CallKind;
+use crate::calls::outcome::{CallLocation, CallResponse, to_wire};
+use crate::calls::route_state::{CallRequest, RouteState, RouteStep, ShardOwner};
 use crate::cluster::ClusterClient;
-use crate::cluster::peers::NoReply;
+use crate::cluster::peers::PeerRequestError;
 use crate::problem::{Code, Problem};
 use crate::view::Workload;
 
-/// Bodies above this go on streams of their own, so that small calls do not wait behind them.
+/// Larger bodies use their own streams, so that small calls do not queue behind them.
 const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
-/// Replies above this do too, and their calls with them: the largest reply that goes beside small ones.
+/// The largest reply that may share a stream with small calls. A call whose reply may be larger uses its own
+/// stream.
 const SMALL_REPLY_BYTES_MAX: u64 = 8 << 20;
-/// From this level of formats on every node sends calls whose replies may be larger by the class of large
-/// ones.
-const LARGE_REPLIES_SINCE: Level = Level(9);
-/// Calls with larger ones that are passed on to one node at once: three quarters of what one peer takes of
-/// their class, so that deploys and moves of shards have places of their own.
-const LARGE_AT_ONCE_MAX: usize = 48;
-/// What a header takes beside name and value in a message between nodes, at most.
-const HEADER_BYTES_MORE: usize = 10;
-/// What a reply takes there beside headers and body, at most.
-const REPLY_BYTES_MORE: usize = 64;
-/// After a newer epoch was committed with another owner, a reply of the former one may still be on the wire
-/// for this long.
+/// The format level from which all nodes use the bulk class for calls whose replies may be large.
+const LARGE_REPLIES_SINCE: FormatLevel = FormatLevel(9);
+/// The maximum number of concurrent large calls forwarded to one node. It is three quarters of a peer's limit
+/// for the bulk class, which leaves capacity for deploys and shard moves.
+const LARGE_IN_FLIGHT_MAX: usize = 48;
+/// The maximum encoding overhead of a header in a peer message, beyond its name and value.
+const HEADER_OVERHEAD_BYTES: usize = 10;
+/// The maximum encoding overhead of a reply, beyond its headers and body.
+const REPLY_OVERHEAD_BYTES: usize = 64;
+/// How long a former owner's reply may still be in transit after a newer epoch with another owner is
+/// committed.
 const FORMER_OWNER_GRACE: Duration = Duration::from_millis(100);
 
 /// One attempt to forward a call.
-pub(super) struct Forward<'a> {
+pub(super) struct ForwardAttempt<'a> {
     pub(super) cluster: &'a Arc<ClusterClient>,
-    detours: &'a Detours,
-    pub(super) owner: Owner,
-    pub(super) formats: Level,
-    path: Path,
+    detours: &'a Relays,
+    pub(super) owner: ShardOwner,
+    pub(super) formats: FormatLevel,
+    path: PeerPath,
     limit: Option<StartLimit>,
     /// Whether the reply's clock reading is worth storing.
     wants_reading: bool,
 }
 
-impl<'a> Forward<'a> {
-    /// Converts the deadline to the owner's clock. Returns none if that clock cannot be read now.
+impl<'a> ForwardAttempt<'a> {
+    /// Converts the deadline to the owner's clock. Returns `None` if that clock cannot be read now.
     pub(super) async fn prepare(
         cluster: &'a Arc<ClusterClient>,
-        detours: &'a Detours,
-        owner: Owner,
-        formats: Level,
-        trip: &Trip,
-    ) -> Option<Forward<'a>> {
+        relays: &'a Relays,
+        owner: ShardOwner,
+        formats: FormatLevel,
+        routing: &RouteState,
+    ) -> Option<ForwardAttempt<'a>> {
         // In this order, a delay between the two clocks makes the deadline earlier.
         let now = clock::now();
-        let time_left = trip.taken.deadline.saturating_duration_since(Instant::now());
+        let time_left = routing.call.deadline.saturating_duration_since(Instant::now());
         // A streamed body cannot be resent, so its limit must not be based on an earlier process's clock.
-        let read_in = if trip.taken.exchange.is_some() { owner.epoch } else { Epoch(0) };
+        let read_in = if routing.call.bodies.is_some() { owner.epoch } else { Epoch(0) };
         let (path, known) = {
-            let peers = detours.peers();
+            let peers = relays.peers();
             (peers.path(owner.node), peers.clocks.usable(owner.node, read_in, time_left))
         };
-        let forward = Forward { cluster, detours, owner, formats, path, limit: None, wants_reading: false };
+        let forward = ForwardAttempt {
+            cluster,
+            detours: relays,
+            owner,
+            formats,
+            path,
+            limit: None,
+            wants_reading: false,
+        };
         if formats < LIMITS_SINCE || time_left.is_zero() {
             return Some(forward);
         }
         let owner_clock = match known {
             Some(known) => known,
-            None => Box::pin(forward.read_clock(trip.taken.deadline)).await?,
+            None => Box::pin(forward.read_clock(routing.call.deadline)).await?,
         };
-        let limit = Some(trip.attempts.limit(&owner_clock, owner.epoch, now + time_left));
-        Some(Forward { limit, wants_reading: owner_clock.age(now) >= UPDATE_AGE, ..forward })
+        let limit = Some(routing.attempts.limit(&owner_clock, owner.epoch, now + time_left));
+        Some(ForwardAttempt { limit, wants_reading: owner_clock.age(now) >= UPDATE_AGE, ..forward })
     }
 
     async fn read_clock(&self, deadline: Instant) -> Option<PeerClock> {
         tokio::select! {
             read = self.detours.read_clock(self.cluster, self.owner.node, self.owner.epoch, deadline) => read,
-            () = lost(self.cluster, self.owner) => None,
+            () = owner_changed(self.cluster, self.owner) => None,
         }
     }
 
@@ -98,194 +106,210 @@ impl<'a> Forward<'a> {
     pub(super) async fn send(
         &self,
         workload: &Arc<Workload>,
-        trip: &mut Trip,
-    ) -> Step<Result<Answer, Problem>> {
-        let bytes = match self.encode(workload, trip) {
+        routing: &mut RouteState,
+    ) -> RouteStep<Result<CallResponse, Problem>> {
+        let bytes = match self.encode(workload, routing) {
             Ok(bytes) => bytes,
-            Err(problem) => return Step::Done(Err(problem)),
+            Err(problem) => return RouteStep::Done(Err(problem)),
         };
-        let class = match &trip.taken.errand {
-            Errand::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => Class::Bulk,
-            Errand::Replace(_) => Class::Bulk,
-            _ => class_of(&trip.taken.request, replies_are_large(workload, self.owner.shard, self.formats)),
+        let class = match &routing.call.kind {
+            CallKind::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => TrafficClass::Bulk,
+            CallKind::Replace(_) => TrafficClass::Bulk,
+            _ => traffic_class(
+                &routing.call.request,
+                replies_are_large(workload, self.owner.shard, self.formats),
+            ),
         };
-        let (deadline, spare) =
-            (trip.taken.deadline, trip.taken.errand.is_nodes_question().then(|| bytes.clone()));
+        let (deadline, retry_copy) =
+            (routing.call.deadline, routing.call.kind.is_internal_query().then(|| bytes.clone()));
         let send = |class, bytes| self.detours.send(self.cluster, self.path, class, bytes, deadline);
         let sent = async {
-            match (send(class, bytes).await, spare) {
-                // Calls that fill their class may be waiting for it (rule 39). They never fill that of large
-                // ones.
-                (Err(NoReply::Overloaded), Some(bytes)) => Box::pin(send(Class::Bulk, bytes)).await,
+            match (send(class, bytes).await, retry_copy) {
+                // The calls that fill the normal class may be waiting for this query (rule 39). They never
+                // fill the bulk class.
+                (Err(PeerRequestError::Overloaded), Some(bytes)) => {
+                    Box::pin(send(TrafficClass::Bulk, bytes)).await
+                }
                 (reply, _) => reply,
             }
         };
         tokio::select! {
             biased;
-            reply = sent => self.read(reply, trip),
-            () = lost(self.cluster, self.owner) => Step::AgainInDoubt,
+            reply = sent => self.handle_reply(reply, routing),
+            () = owner_changed(self.cluster, self.owner) => RouteStep::RetryInDoubt,
         }
     }
 
-    /// Encodes the request to the owner.
-    ///
-    /// # Errors
-    /// The call's deadline has passed.
-    pub(super) fn encode(&self, workload: &Workload, trip: &Trip) -> Result<Bytes, Problem> {
-        let left = trip.taken.deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-        let time_left = left.ok_or_else(|| too_late(Executed::No).at(self.owner.epoch))?;
+    /// Encodes the request to the owner. Fails if the call's deadline has passed.
+    pub(super) fn encode(&self, workload: &Workload, routing: &RouteState) -> Result<Bytes, Problem> {
+        let left =
+            routing.call.deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
+        let time_left = left.ok_or_else(|| deadline_exceeded(Executed::No).with_epoch(self.owner.epoch))?;
         let call = Call {
-            id: trip.taken.id,
+            id: routing.call.id,
             workload: workload.name.clone(),
             activation: workload.activation,
             shard: self.owner.shard,
             epoch: self.owner.epoch,
-            hops: trip.travel.hops + 1,
+            hops: routing.travel.hops + 1,
             time_left_ms: u32::try_from(time_left.as_millis()).unwrap_or(u32::MAX).max(1),
-            request: Arc::clone(&trip.taken.request),
+            request: Arc::clone(&routing.call.request),
             limit: self.limit,
         };
-        trip.taken.errand.request(call, &trip.taken.by, self.formats).encode().map_err(|error| {
-            Problem::new(Code::Internal, format!("cannot forward the call: {error}")).executed(Executed::No)
-        })
+        routing.call.kind.to_peer_request(call, &routing.call.identity, self.formats).encode().map_err(
+            |error| {
+                Problem::new(Code::Internal, format!("cannot forward the call: {error}"))
+                    .executed(Executed::No)
+            },
+        )
     }
 
     /// Decides the call's next step from the owner's reply.
-    pub(super) fn read(
+    pub(super) fn handle_reply(
         &self,
-        reply: Result<Bytes, NoReply>,
-        trip: &mut Trip,
-    ) -> Step<Result<Answer, Problem>> {
+        reply: Result<Bytes, PeerRequestError>,
+        routing: &mut RouteState,
+    ) -> RouteStep<Result<CallResponse, Problem>> {
         let owner = self.owner;
         let bytes = match reply {
             Ok(bytes) => bytes,
-            Err(NoReply::NotSent(_)) => return Step::AgainLater,
-            Err(error @ NoReply::Overloaded) => {
-                return Step::Done(Err(Problem::new(Code::Overloaded, error.to_string()).at(owner.epoch)));
+            Err(PeerRequestError::NotSent(_)) => return RouteStep::RetryLater,
+            Err(error @ PeerRequestError::Overloaded) => {
+                return RouteStep::Done(Err(
+                    Problem::new(Code::Overloaded, error.to_string()).with_epoch(owner.epoch)
+                ));
             }
-            Err(NoReply::Unknown(detail)) => return self.no_reply(trip, &detail),
+            Err(PeerRequestError::Unknown(detail)) => return self.handle_no_reply(routing, &detail),
         };
         let (reading, reply) = match PeerReply::decode_with_clock(&bytes) {
             Ok((reading, PeerReply::Call(reply))) => (reading, reply),
-            Ok((_, other)) => return self.no_reply(trip, &format!("unexpected reply: {other:?}")),
-            Err(error) => return self.no_reply(trip, &error.to_string()),
+            Ok((_, other)) => return self.handle_no_reply(routing, &format!("unexpected reply: {other:?}")),
+            Err(error) => return self.handle_no_reply(routing, &error.to_string()),
         };
         if let Some(reading) = reading {
-            trip.attempts.replied(owner.node);
+            routing.attempts.replied(owner.node);
             if self.wants_reading || matches!(reply, CallReply::Stale { .. }) {
                 self.detours.peers().clocks.update(owner.node, owner.epoch, reading, clock::now());
             }
         }
         match reply {
             CallReply::Ran { epoch, version, given, answer } => {
-                let place = Place { node: owner.node, shard: owner.shard, epoch, version, given };
-                Step::Done(Ok(Answer { place, said: answer }))
+                let location = CallLocation { node: owner.node, shard: owner.shard, epoch, version, given };
+                RouteStep::Done(Ok(CallResponse { location, result: answer }))
             }
             CallReply::Bounded { detail, retry_after_s, epoch } => {
                 let problem = Problem::new(Code::TooManyCalls, detail).retry_after(retry_after_s);
-                Step::Done(Err(problem.at(epoch)))
+                RouteStep::Done(Err(problem.with_epoch(epoch)))
             }
             CallReply::Moved { epoch } if epoch > owner.epoch => {
-                // It went by an epoch that is over: a hop. The next attempt waits until this node knows the
-                // newer one.
-                trip.travel.hops += 1;
-                trip.travel.epoch = trip.travel.epoch.max(epoch);
-                Step::Again
+                // The call was routed by an outdated epoch, which counts as a hop. The next attempt waits
+                // until this node knows the newer epoch.
+                routing.travel.hops += 1;
+                routing.travel.epoch = routing.travel.epoch.max(epoch);
+                RouteStep::Retry
             }
-            CallReply::Moved { .. } => Step::AgainLater,
+            CallReply::Moved { .. } => RouteStep::RetryLater,
             CallReply::Stale { epoch } => {
-                trip.reported = Some(Owner { epoch, ..owner });
-                Step::AgainLater
+                routing.reported = Some(ShardOwner { epoch, ..owner });
+                RouteStep::RetryLater
             }
             CallReply::InDoubt { .. } => {
                 // Without a reading it may come from a relay that got no reply itself.
                 if reading.is_none() {
-                    self.note_unanswered(trip);
+                    self.record_unanswered(routing);
                 }
-                Step::AgainInDoubt
+                RouteStep::RetryInDoubt
             }
             CallReply::Failed { code, detail, executed, epoch } => {
-                Step::Done(Err(Problem::new(Code::of_name(&code), detail).executed(executed).at(epoch)))
+                RouteStep::Done(Err(Problem::new(Code::from_name(&code), detail)
+                    .executed(executed)
+                    .with_epoch(epoch)))
             }
         }
     }
 
-    fn no_reply(&self, trip: &mut Trip, detail: &str) -> Step<Result<Answer, Problem>> {
-        let Owner { shard, node, epoch } = self.owner;
-        if Instant::now() >= trip.taken.deadline {
-            return Step::Done(Err(too_late(Executed::Unknown).at(epoch)));
+    fn handle_no_reply(
+        &self,
+        routing: &mut RouteState,
+        detail: &str,
+    ) -> RouteStep<Result<CallResponse, Problem>> {
+        let ShardOwner { shard, node, epoch } = self.owner;
+        if Instant::now() >= routing.call.deadline {
+            return RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch)));
         }
         tracing::debug!(%node, %shard, detail, "outcome of forwarded call is not known yet");
-        self.note_unanswered(trip);
-        Step::AgainInDoubt
+        self.record_unanswered(routing);
+        RouteStep::RetryInDoubt
     }
 
     /// Records that this attempt may still start. That is harmless for a query, which writes nothing.
-    fn note_unanswered(&self, trip: &mut Trip) {
-        if self.limit.is_some() && trip.taken.again() == Attempt::Repeated {
-            trip.attempts.no_reply(self.owner.node, self.owner.epoch);
+    fn record_unanswered(&self, routing: &mut RouteState) {
+        if self.limit.is_some() && routing.call.next_attempt() == Attempt::Repeated {
+            routing.attempts.no_reply(self.owner.node, self.owner.epoch);
         }
     }
 }
 
-fn class_of(request: &GuestRequest, replies_are_large: bool) -> Class {
+fn traffic_class(request: &GuestRequest, replies_are_large: bool) -> TrafficClass {
     let is_large = replies_are_large || request.body.len() > SMALL_BODY_BYTES_MAX;
-    if is_large { Class::Bulk } else { Class::Requests }
+    if is_large { TrafficClass::Bulk } else { TrafficClass::Requests }
 }
 
-/// Whether what runs of a workload on a shard may answer with more than goes beside small replies.
-pub fn replies_are_large(workload: &Arc<Workload>, shard: ShardId, formats: Level) -> bool {
-    let reply_bytes = workload.on(shard).spec.limits.reply_bytes.unwrap_or_default();
+/// Returns whether the version that runs on `shard` may return replies that are too large for the normal
+/// class.
+pub fn replies_are_large(workload: &Arc<Workload>, shard: ShardId, formats: FormatLevel) -> bool {
+    let reply_bytes = workload.on_shard(shard).spec.limits.reply_bytes.unwrap_or_default();
     formats >= LARGE_REPLIES_SINCE && reply_bytes > SMALL_REPLY_BYTES_MAX
 }
 
-/// Calls with large bodies that are passed on, by the node that they go to.
+/// Limits concurrent forwarded calls with large bodies, per destination node.
 #[derive(Debug, Default)]
-pub struct LargeCalls(Mutex<HashMap<NodeId, Arc<Semaphore>>>);
+pub struct BulkCallLimiter(Mutex<HashMap<NodeId, Arc<Semaphore>>>);
 
-impl LargeCalls {
-    /// A call's place among them; none for a small one, or where its deadline comes first.
-    pub async fn place(
+impl BulkCallLimiter {
+    /// Waits for a permit. Returns `None` for a small call, or if the deadline passes first.
+    pub async fn acquire(
         &self,
         to: NodeId,
-        taken: &Taken,
+        call: &CallRequest,
         replies_are_large: bool,
     ) -> Option<OwnedSemaphorePermit> {
-        if class_of(&taken.request, replies_are_large) != Class::Bulk {
+        if traffic_class(&call.request, replies_are_large) != TrafficClass::Bulk {
             return None;
         }
-        timeout_at(taken.deadline, self.places(to).acquire_owned()).await.ok()?.ok()
+        timeout_at(call.deadline, self.semaphore(to).acquire_owned()).await.ok()?.ok()
     }
 
-    fn places(&self, to: NodeId) -> Arc<Semaphore> {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // What nobody uses has one owner left: this map.
-        places.retain(|_, of_node| Arc::strong_count(of_node) > 1);
-        Arc::clone(places.entry(to).or_insert_with(|| Arc::new(Semaphore::new(LARGE_AT_ONCE_MAX))))
+    fn semaphore(&self, to: NodeId) -> Arc<Semaphore> {
+        let mut semaphores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // An unused semaphore is referenced only by this map.
+        semaphores.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
+        Arc::clone(semaphores.entry(to).or_insert_with(|| Arc::new(Semaphore::new(LARGE_IN_FLIGHT_MAX))))
     }
 }
 
-/// The answer to a peer's call as it can be sent back: one that is too large would look like none, and have
-/// the peer ask again.
-pub fn sendable(reply: CallReply, request: &GuestRequest, replies_are_large: bool) -> CallReply {
-    let CallReply::Ran { epoch, answer: Ok(given), .. } = &reply else { return reply };
-    let headers = given.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MORE);
-    let bytes = given.body.len() + headers.sum::<usize>() + REPLY_BYTES_MORE;
-    let class = class_of(request, replies_are_large);
+/// Replaces a reply that is too large to send to the peer with an error. Otherwise the peer would see no
+/// reply and retry.
+pub fn limit_reply_size(reply: CallReply, request: &GuestRequest, replies_are_large: bool) -> CallReply {
+    let CallReply::Ran { epoch, answer: Ok(guest_reply), .. } = &reply else { return reply };
+    let headers =
+        guest_reply.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_OVERHEAD_BYTES);
+    let bytes = guest_reply.body.len() + headers.sum::<usize>() + REPLY_OVERHEAD_BYTES;
+    let class = traffic_class(request, replies_are_large);
     let bytes_max = PeerOptions::default().limits(class).body_bytes_max;
     if bytes <= bytes_max {
         return reply;
     }
-    let words = format!(
+    let message = format!(
         "the call was executed, but its reply of {bytes} bytes is too large to forward (the limit is \
          {bytes_max}): send such calls to the shard's owner, or return a smaller reply"
     );
-    let problem = Problem::new(Code::GuestLimit, words).executed(Executed::Unknown).at(*epoch);
+    let problem = Problem::new(Code::GuestLimit, message).executed(Executed::Unknown).with_epoch(*epoch);
     to_wire(Err(problem))
 }
 
-/// Returns once another node owns the shard under a newer epoch, and the grace is over.
-pub(crate) async fn lost(cluster: &Arc<ClusterClient>, owner: Owner) {
+/// Returns once another node owns the shard in a newer epoch, and the grace period has passed.
+pub(crate) async fn owner_changed(cluster: &Arc<ClusterClient>, owner: ShardOwner) {
     let mut changed = cluster.changed();
     loop {
         let view = cluster.view();

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shardloom_cluster::clock;
-use shardloom_control::Level;
+use shardloom_control::FormatLevel;
 use shardloom_sharding::ids::{Epoch, NodeId};
-use shardloom_sharding::protocol::timing::{Time, at_least};
+use shardloom_sharding::protocol::timing::{Time, subtract_drift_margin};
 use shardloom_sharding::requests::attempts::{ClockReading, PeerClock};
 
 /// The format level from which forwarded calls carry a start limit.
-pub const LIMITS_SINCE: Level = Level(10);
+pub const LIMITS_SINCE: FormatLevel = FormatLevel(10);
 /// The age at which a reply's reading is stored. Storing every one would cost each call a lock.
 pub(super) const UPDATE_AGE: Duration = Duration::from_millis(100);
 /// A call requests a new reading if the drift allowance of the old one exceeds this fraction of its time.
@@ -40,11 +40,11 @@ impl PeerClocks {
         self.0.retain(|node, _| keep(node));
     }
 
-    /// The peer's clock, if it was read in `epoch` or later and is precise enough for `time_left`.
+    /// Returns the peer's clock, if it was read in `epoch` or later and is precise enough for `time_left`.
     pub(super) fn usable(&self, node: NodeId, epoch: Epoch, time_left: Duration) -> Option<PeerClock> {
         let entry = self.0.get(&node).filter(|entry| entry.epoch >= epoch)?;
         let age = entry.clock.age(clock::now());
-        (age - at_least(age) <= time_left / DRIFT_SHARE_DIVISOR).then_some(entry.clock)
+        (age - subtract_drift_margin(age) <= time_left / DRIFT_SHARE_DIVISOR).then_some(entry.clock)
     }
 
     /// Stores a reading that was requested in `epoch` or later, and arrived at `now`.

@@ -1,104 +1,104 @@
-//! Calls whose bodies are not held whole, on their way to the shard's owner: their bodies are passed on as
-//! they come, and so is the response's.
+//! Forwards a call with streamed bodies to the shard's owner. Request and response chunks are forwarded as
+//! they arrive.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use shardloom_control::Level;
-use shardloom_host::{IncomingBody, Part, Streams, fields};
-use shardloom_threads::follow;
+use shardloom_control::FormatLevel;
+use shardloom_host::{BodyPart, BodyStreams, IncomingBody, fields};
+use shardloom_threads::run_on_call_threads;
 use shardloom_transport::Tunnel;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, split};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::forward::{Forward, lost};
+use super::forward::{ForwardAttempt, owner_changed};
 use super::stream_chunks;
-use crate::calls::outcome::Answer;
-use crate::calls::streamed_bodies::Exchange;
-use crate::calls::trip::{Step, Trip};
-use crate::cluster::peers::NoReply;
+use crate::calls::outcome::CallResponse;
+use crate::calls::route_state::{RouteState, RouteStep};
+use crate::calls::streamed_bodies::StreamedBodies;
+use crate::cluster::peers::PeerRequestError;
 use crate::problem::Problem;
 use crate::view::Workload;
 
-/// From this level of formats on every node passes them on.
-pub(super) const SINCE: Level = Level(8);
+/// The format level from which all nodes forward streamed calls.
+pub(super) const STREAM_FORWARDING_SINCE: FormatLevel = FormatLevel(8);
 
-/// From this level of formats on every node knows trailers.
-pub const TRAILERS_SINCE: Level = Level(9);
+/// The format level from which all nodes support trailers.
+pub const TRAILERS_SINCE: FormatLevel = FormatLevel(9);
 
-/// Has the owner answer a call. The response's body goes on coming after this has its head, in a task of
-/// `tasks`.
-pub(super) async fn pass_on(
-    forward: &Forward<'_>,
+/// Forwards a call and returns once the response head arrives. A task in `tasks` continues to forward the
+/// response body.
+pub(super) async fn forward_stream(
+    forward: &ForwardAttempt<'_>,
     workload: &Workload,
-    trip: &mut Trip,
-    exchange: &Exchange,
+    routing: &mut RouteState,
+    exchange: &StreamedBodies,
     tasks: &TaskTracker,
-) -> Step<Result<Answer, Problem>> {
-    let Forward { cluster, owner, formats, .. } = *forward;
-    let call = match forward.encode(workload, trip) {
+) -> RouteStep<Result<CallResponse, Problem>> {
+    let ForwardAttempt { cluster, owner, formats, .. } = *forward;
+    let call = match forward.encode(workload, routing) {
         Ok(call) => call,
-        Err(problem) => return Step::Done(Err(problem)),
+        Err(problem) => return RouteStep::Done(Err(problem)),
     };
-    let deadline = trip.taken.deadline;
+    let deadline = routing.call.deadline;
     let tunnel = match cluster.tunnel(owner.node, deadline).await {
         Ok(tunnel) => tunnel,
-        // The bodies are untouched: it can be tried again.
-        Err(error) => return forward.read(Err(error), trip),
+        // The bodies are untouched, so the call can be retried.
+        Err(error) => return forward.handle_reply(Err(error), routing),
     };
-    // Whoever asks again after this one finds them used up.
-    let Some(streams) = exchange.take() else { return Step::Again };
-    let (head, at_head) = oneshot::channel();
-    tasks.spawn(follow(carry(tunnel, (call, formats), streams, head)));
-    let came = tokio::select! {
+    // Any later attempt finds the bodies consumed.
+    let Some(streams) = exchange.take() else { return RouteStep::Retry };
+    let (head, head_receiver) = oneshot::channel();
+    tasks.spawn(run_on_call_threads(copy_bodies(tunnel, (call, formats), streams, head)));
+    let received = tokio::select! {
         biased;
-        came = timeout_at(deadline, at_head) => came,
-        () = lost(cluster, owner) => return Step::AgainInDoubt,
+        received = timeout_at(deadline, head_receiver) => received,
+        () = owner_changed(cluster, owner) => return RouteStep::RetryInDoubt,
     };
-    let reply = match came {
+    let reply = match received {
         Ok(Ok(reply)) => Ok(reply),
-        Ok(Err(_)) => Err(NoReply::Unknown("the peer closed the stream".into())),
-        Err(_) => Err(NoReply::Unknown("the deadline passed".into())),
+        Ok(Err(_)) => Err(PeerRequestError::Unknown("the peer closed the stream".into())),
+        Err(_) => Err(PeerRequestError::Unknown("the deadline passed".into())),
     };
-    forward.read(reply, trip)
+    forward.handle_reply(reply, routing)
 }
 
-/// Carries both bodies of a call, until the response has ended or its caller has gone.
-async fn carry(
+/// Copies both bodies of a call until the response ends or the caller disconnects.
+async fn copy_bodies(
     tunnel: Tunnel,
-    (call, formats): (Bytes, Level),
-    streams: Streams,
+    (call, formats): (Bytes, FormatLevel),
+    streams: BodyStreams,
     mut head: oneshot::Sender<Bytes>,
 ) {
     let (mut from, mut to) = split(tunnel);
-    let Streams { body, parts, idle_max } = streams;
+    let BodyStreams { body, parts, idle_max } = streams;
     let sending = async {
-        if stream_chunks::write(&mut to, &Part::Data(call)).await.is_ok() {
-            // Without its end, the owner has the guest hear that the rest does not come.
+        if stream_chunks::write(&mut to, &BodyPart::Data(call)).await.is_ok() {
+            // If the end marker is missing, the owner reports a truncated body to the guest.
             let _ = match send(body, formats, &mut to).await {
                 Ok(()) => to.flush().await,
                 Err(_) => to.shutdown().await,
             };
         }
-        // The owner may answer before it has all of the request, or without.
+        // The owner may reply before it has read the whole request, or without reading it.
         std::future::pending::<()>().await;
     };
     let receiving = async {
         tokio::select! {
             reply = stream_chunks::read(&mut from) => match reply {
-                Ok(Part::Data(reply)) => drop(head.send(reply)),
+                Ok(BodyPart::Data(reply)) => drop(head.send(reply)),
                 _ => return,
             },
-            // Nobody waits for the answer.
+            // The caller is no longer waiting for the reply.
             () = head.closed() => return,
         }
-        let gone = parts.clone();
+        let receiver_watch = parts.clone();
         tokio::select! {
             () = receive(&mut from, parts, idle_max) => {}
-            () = gone.closed() => {}
+            () = receiver_watch.closed() => {}
         }
     };
     tokio::select! {
@@ -109,26 +109,26 @@ async fn carry(
 
 async fn send(
     mut body: IncomingBody,
-    formats: Level,
+    formats: FormatLevel,
     to: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), String> {
     while let Some(frame) = body.frame().await {
         let part = match frame.map_err(|error| error.to_string())?.into_data() {
-            Ok(data) => Part::Data(data),
+            Ok(data) => BodyPart::Data(data),
             Err(frame) if formats >= TRAILERS_SINCE => {
-                Part::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
+                BodyPart::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
             }
             Err(_) => continue,
         };
         stream_chunks::write(to, &part).await.map_err(|error| error.to_string())?;
     }
-    stream_chunks::write(to, &Part::End).await.map_err(|error| error.to_string())
+    stream_chunks::write(to, &BodyPart::End).await.map_err(|error| error.to_string())
 }
 
-/// Without an end the response is incomplete, and its caller sees that.
-async fn receive(from: &mut (impl AsyncRead + Unpin), parts: mpsc::Sender<Part>, idle_max: Duration) {
+/// Forwards the response body. If the end marker is missing, the caller sees an incomplete response.
+async fn receive(from: &mut (impl AsyncRead + Unpin), parts: mpsc::Sender<BodyPart>, idle_max: Duration) {
     while let Ok(Ok(part)) = timeout(idle_max, stream_chunks::read(from)).await {
-        let ended = part == Part::End;
+        let ended = part == BodyPart::End;
         if !matches!(timeout(idle_max, parts.send(part)).await, Ok(Ok(()))) || ended {
             return;
         }

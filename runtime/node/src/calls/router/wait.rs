@@ -1,4 +1,5 @@
-//! Waiting for a shard to be served: bounded in number per shard, and by each call's deadline.
+//! Waits for a shard to be served, up to each call's deadline. The number of waiting calls per shard is
+//! limited.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,113 +7,120 @@ use std::time::Duration;
 
 use shardloom_protocol::call::Executed;
 use shardloom_sharding::ids::ShardId;
-use shardloom_sharding::route::Refusal;
+use shardloom_sharding::route::RouteRejection;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::calls::slots::Slot;
-use crate::calls::trip::{Trip, Waited};
+use crate::calls::route_state::{RouteState, WaitStatus};
+use crate::calls::slots::ShardSlot;
 use crate::cluster::ClusterClient;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 use crate::view::View;
 
-/// A call that another node refused looks again after this long: what changes there is not reported here.
-pub const AFTER_REFUSAL: Duration = Duration::from_millis(25);
-/// A call whose shard is not served looks again after this long even if no change was reported; rarely, since
-/// many may wait.
-pub const AFTER_NO_CHANGE: Duration = Duration::from_millis(500);
+/// The retry delay after another node rejected a call. Changes on that node are not reported to this one.
+pub const REJECTED_RETRY_DELAY: Duration = Duration::from_millis(25);
+/// The interval at which a waiting call checks its shard even if no change was reported. It is long because
+/// many calls may be waiting.
+pub const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One call's place among those that wait for a shard, until it is dropped.
+/// Counts one call as waiting for a shard, until drop.
 #[derive(Debug)]
-struct Place<'a> {
-    slot: &'a Slot,
+struct WaitPermit<'a> {
+    slot: &'a ShardSlot,
     metrics: &'a Metrics,
 }
 
-impl<'a> Place<'a> {
-    fn take(slot: &'a Slot, metrics: &'a Metrics, waiting_max: u32) -> Result<Place<'a>, Problem> {
+impl<'a> WaitPermit<'a> {
+    fn acquire(
+        slot: &'a ShardSlot,
+        metrics: &'a Metrics,
+        waiting_max: u32,
+    ) -> Result<WaitPermit<'a>, Problem> {
         metrics.calls_waiting.inc();
-        let place = Place { slot, metrics };
+        let permit = WaitPermit { slot, metrics };
         if slot.waiting.fetch_add(1, Ordering::Relaxed) >= waiting_max {
             return Err(Problem::new(Code::Overloaded, "too many calls are waiting for this shard"));
         }
-        Ok(place)
+        Ok(permit)
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for WaitPermit<'_> {
     fn drop(&mut self) {
         self.metrics.calls_waiting.dec();
         self.slot.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// The place where calls wait.
+/// Parks calls whose shard is not being served.
 #[derive(Debug)]
-pub struct WaitingRoom {
+pub struct ShardWaiters {
     metrics: Arc<Metrics>,
     per_shard_max: u32,
 }
 
-impl WaitingRoom {
-    /// Sets the bound per shard.
-    pub fn new(metrics: Arc<Metrics>, per_shard_max: u32) -> WaitingRoom {
-        WaitingRoom { metrics, per_shard_max }
+impl ShardWaiters {
+    pub fn new(metrics: Arc<Metrics>, per_shard_max: u32) -> ShardWaiters {
+        ShardWaiters { metrics, per_shard_max }
     }
 
-    /// Waits until something has changed, at most as long as `pause_max`. The first time for a call it
-    /// returns at once, having subscribed: what it decided on may be outdated by then.
+    /// Waits for a cluster change, for at most `pause_max`. A call's first wait only subscribes and returns
+    /// immediately, because its routing decision may already be outdated.
     ///
-    /// # Errors
-    /// `overloaded` if too many wait already; at the deadline, what the shard lacks.
+    /// Fails with `overloaded` if too many calls are waiting. At the deadline, fails with the reason that the
+    /// shard is not served.
     pub async fn wait(
         &self,
         cluster: &ClusterClient,
-        slot: &Slot,
+        slot: &ShardSlot,
         shard: ShardId,
-        trip: &mut Trip,
+        routing: &mut RouteState,
         pause_max: Duration,
     ) -> Result<(), Problem> {
-        let Some(changed) = trip.changed.as_mut() else {
+        let Some(changed) = routing.changed.as_mut() else {
             let mut changed = cluster.changed();
             changed.mark_unchanged();
-            trip.changed = Some(changed);
+            routing.changed = Some(changed);
             return Ok(());
         };
-        if trip.waited == Waited::No {
-            trip.waited = Waited::Yes;
+        if routing.waited == WaitStatus::NotWaited {
+            routing.waited = WaitStatus::Waited;
             self.metrics.calls_waited.inc();
         }
-        let _place = Place::take(slot, &self.metrics, self.per_shard_max)?;
-        let until = trip.taken.deadline.min(Instant::now() + pause_max);
+        let _permit = WaitPermit::acquire(slot, &self.metrics, self.per_shard_max)?;
+        let until = routing.call.deadline.min(Instant::now() + pause_max);
         pause(changed, until).await;
-        if Instant::now() >= trip.taken.deadline { Err(refusal(&cluster.view(), shard)) } else { Ok(()) }
+        if Instant::now() >= routing.call.deadline {
+            Err(unavailable_problem(&cluster.view(), shard))
+        } else {
+            Ok(())
+        }
     }
 }
 
-/// Returns at the next change, at the latest at `until`.
+/// Returns at the next change, or at `until`.
 async fn pause(changed: &mut watch::Receiver<u64>, until: Instant) {
     if let Ok(Err(_closed)) = timeout_at(until, changed.changed()).await {
-        // The cluster is gone and will not report anything: what is left is to look now and then.
+        // The cluster has shut down and will report no more changes, so fall back to polling.
         tokio::time::sleep_until(until).await;
     }
 }
 
-/// What a caller hears whose deadline came before its shard was served.
-fn refusal(view: &View, shard: ShardId) -> Problem {
-    let standing = view.shard(shard, None);
-    refused(standing.refusal(), shard).at(standing.epoch)
+/// Returns the error for a call whose deadline passed before its shard was served.
+fn unavailable_problem(view: &View, shard: ShardId) -> Problem {
+    let status = view.shard(shard, None);
+    rejection_problem(status.rejection(), shard).with_epoch(status.epoch)
 }
 
-/// A refusal of the pure core as an error for the caller.
-pub fn refused(refusal: Refusal, shard: ShardId) -> Problem {
-    let code = match refusal {
-        Refusal::NoLeader => Code::NoLeader,
-        Refusal::Resharding => Code::Resharding,
-        Refusal::ShardUnavailable => Code::ShardUnavailable,
-        Refusal::Overloaded => Code::Overloaded,
-        Refusal::TooManyHops => Code::TooManyHops,
+/// Converts a rejection from the pure routing core to an error for the caller.
+pub fn rejection_problem(rejection: RouteRejection, shard: ShardId) -> Problem {
+    let code = match rejection {
+        RouteRejection::NoLeader => Code::NoLeader,
+        RouteRejection::Resharding => Code::Resharding,
+        RouteRejection::ShardUnavailable => Code::ShardUnavailable,
+        RouteRejection::Overloaded => Code::Overloaded,
+        RouteRejection::TooManyHops => Code::TooManyHops,
     };
-    Problem::new(code, format!("shard {shard}: {refusal}")).executed(Executed::No)
+    Problem::new(code, format!("shard {shard}: {rejection}")).executed(Executed::No)
 }

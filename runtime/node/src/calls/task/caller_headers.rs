@@ -1,32 +1,31 @@
-//! A client's request as its component gets it: it says who calls, as the shard's owner knows it, and shows
-//! no token of the cluster. The node that has taken it may have known less.
+//! Prepares a client request's headers for the component: sets the caller as the shard's owner knows it, and
+//! removes cluster tokens. The receiving node may have had outdated information.
 
 use std::sync::Arc;
 
 use shardloom_control::AccessTokens;
 use shardloom_protocol::call::{CALLER, GuestRequest};
 
-use crate::access::AllowedRun;
-use crate::access::token_secret::shows_token;
+use crate::access::AuthorizedRun;
+use crate::access::token_secret::contains_token;
 
-/// The header in which tokens are shown.
 const AUTHORIZATION: &str = "authorization";
 
-/// The request of whoever was allowed to send it.
-pub(crate) fn introduced(
+/// Returns the request with the authorized caller in its headers, and without cluster tokens.
+pub(crate) fn with_caller_headers(
     request: &Arc<GuestRequest>,
-    allowed: &AllowedRun,
+    authorized: &AuthorizedRun,
     tokens: &AccessTokens,
 ) -> Arc<GuestRequest> {
-    let caller = allowed.caller();
-    let said = request.headers.iter().filter(|(name, _)| name == CALLER).map(|(_, value)| value.as_str());
-    let shows =
-        |(name, value): &(String, String)| name == AUTHORIZATION && shows_token(value.as_bytes(), tokens);
-    if said.eq(caller.as_deref()) && !request.headers.iter().any(shows) {
+    let caller = authorized.caller();
+    let claimed = request.headers.iter().filter(|(name, _)| name == CALLER).map(|(_, value)| value.as_str());
+    let has_token =
+        |(name, value): &(String, String)| name == AUTHORIZATION && contains_token(value.as_bytes(), tokens);
+    if claimed.eq(caller.as_deref()) && !request.headers.iter().any(has_token) {
         return Arc::clone(request);
     }
     let mut request = GuestRequest::clone(request);
-    request.headers.retain(|header| header.0 != CALLER && !shows(header));
+    request.headers.retain(|header| header.0 != CALLER && !has_token(header));
     request.headers.extend(caller.map(|caller| (CALLER.to_owned(), caller)));
     Arc::new(request)
 }

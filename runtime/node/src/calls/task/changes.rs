@@ -1,136 +1,139 @@
-//! The changes of a call as the log takes them: with those of the rows that follow from them.
+//! Turns a call's writes into a log batch, adding the rows that are derived from them.
 
 use shardloom_host::{StateError, StateView, Write};
-use shardloom_objects::expiring::with_expiry;
-use shardloom_objects::expiry::value_of;
+use shardloom_objects::expiry::parse_ttl_row;
+use shardloom_objects::expiry_index::with_expiry;
 use shardloom_objects::timers::with_index;
 use shardloom_objects::{erasure, feed};
 use shardloom_protocol::live::ObjectName;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 
-use super::message_targets::receivers;
-use super::submit::{Order, alone, submit};
-use super::{GuestReply, Idempotent, Job, Opened, TaskContext, Wrote};
-use crate::calls::follow_up::audience::Commit;
-use crate::calls::outcome::to_keep;
+use super::message_targets::target_shards;
+use super::submit::{WriteOrder, exclude_queries, submit};
+use super::{GuestReply, IdempotentCall, LogEffect, QueuedCall, StateHandle, TaskContext};
+use crate::calls::follow_up::subscriptions::CommitBarrier;
+use crate::calls::outcome::encode_for_log;
 use crate::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
-use crate::cluster::state::{NotWritten, to_log};
+use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::guests;
 
-/// What a call changes.
+/// The changes of one call.
 #[derive(Default)]
-pub(super) struct Changes<'a> {
-    /// What its guest has written, or somebody by hand.
+pub(super) struct CallChanges<'a> {
+    /// The writes of the guest or of an operator.
     pub(super) writes: Vec<Write>,
-    /// By this its reply is found again.
-    pub(super) idempotent: Option<Idempotent>,
-    /// What changes besides, by rows that objects share.
+    /// The idempotency key under which the reply is stored.
+    pub(super) idempotent: Option<IdempotentCall>,
+    /// Additional changes to the rows that objects share.
     pub(super) shared: Option<SharedChange<'a>>,
-    /// Whether the state itself holds the call. Such a call may always send messages: else two shards that
-    /// are full of messages for each other would stand still.
+    /// Whether the call itself is stored in the state. Such a call may always send messages. Otherwise two
+    /// shards with full outboxes for each other would deadlock.
     pub(super) is_stored: bool,
-    /// Whether it is no part of the call itself: the log does not say of it that the call was carried out.
-    pub(super) is_apart: bool,
+    /// Whether the changes are separate from the call, so that the log does not mark the call as executed.
+    pub(super) is_auxiliary: bool,
 }
 
-/// Says what changes by the workload's rows on the shard, while nobody else changes those that objects share.
+/// Computes writes from the workload's rows on the shard, while holding the shared rows lock.
 pub(super) type SharedChange<'a> =
-    Box<dyn FnOnce(&dyn StateView, &mut SharedRows) -> Result<Vec<Write>, NotWritten> + Send + 'a>;
+    Box<dyn FnOnce(&dyn StateView, &mut SharedRows) -> Result<Vec<Write>, ShardWriteError> + Send + 'a>;
 
-/// Writes what a call has changed, with its reply: each value fits into its place.
-pub(super) async fn write_undivided(
-    (context, job, opened): (&TaskContext, &Job, &Opened),
-    changes: Changes<'_>,
+/// Writes a call's changes and its reply. Every value must fit into a single row.
+pub(super) async fn write_unchunked(
+    (context, call, handle): (&TaskContext, &QueuedCall, &StateHandle),
+    changes: CallChanges<'_>,
     reply: (u64, &GuestReply),
-) -> Result<Wrote, NotWritten> {
-    let receivers = receivers(context, &changes.writes).await?;
-    let erases = erasure::asked_in(&changes.writes).is_some();
-    // What becomes of events depends on the head, which a question may write (rule 40).
-    let tells = erases || changes.writes.iter().any(feed::is_staged);
-    // Before the rows that objects share: no other object waits for this one's questions.
-    let waits = !job.arrives && (tells || context.objects.are_asked());
-    let _alone = if waits { Some(alone(context, job, opened).await) } else { None };
-    let order = if waits || job.arrives { Order::Any } else { Order::BetweenQuestions };
-    if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !tells {
-        let writes = indexed(opened, changes.writes)?;
-        let kept = (!changes.is_apart).then(|| to_keep(reply.1));
-        return submit((context, job, opened), to_log(writes), kept, order).await;
+) -> Result<LogEffect, ShardWriteError> {
+    let receivers = target_shards(context, &changes.writes).await?;
+    let erases = erasure::requested_key(&changes.writes).is_some();
+    // The handling of events depends on the feed head, which a query may write (rule 40).
+    let publishes = erases || changes.writes.iter().any(feed::is_staged);
+    // Lock this before the shared rows, so that no other object waits for this object's queries.
+    let needs_lock = !call.is_enqueue && (publishes || context.object_locks.has_queries());
+    let _write_guard = if needs_lock { Some(exclude_queries(context, call, handle).await) } else { None };
+    let order = if needs_lock || call.is_enqueue { WriteOrder::Any } else { WriteOrder::BetweenQueries };
+    if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !publishes {
+        let writes = with_index_rows(handle, changes.writes)?;
+        let stored_reply = (!changes.is_auxiliary).then(|| encode_for_log(reply.1));
+        return submit((context, call, handle), to_changes(writes), stored_reply, order).await;
     }
-    let mut shared = opened.shared_rows().await;
-    let written = write_shared((context, job, opened), (changes, order), receivers, reply, &mut shared).await;
+    let mut shared = handle.lock_shared_rows().await;
+    let written =
+        write_shared((context, call, handle), (changes, order), receivers, reply, &mut shared).await;
     if written.is_err() {
-        shared.recount();
+        shared.invalidate_counts();
     }
     written
 }
 
-/// The same with leave to change the rows that objects share.
+/// Writes a call's changes while holding the shared rows lock.
 async fn write_shared(
-    (context, job, opened): (&TaskContext, &Job, &Opened),
-    (changes, order): (Changes<'_>, Order),
+    (context, call, handle): (&TaskContext, &QueuedCall, &StateHandle),
+    (changes, order): (CallChanges<'_>, WriteOrder),
     receivers: Vec<ShardId>,
     (version, reply): (u64, &GuestReply),
     shared: &mut SharedRows,
-) -> Result<Wrote, NotWritten> {
-    let Changes { mut writes, idempotent, shared: change, is_stored, .. } = changes;
+) -> Result<LogEffect, ShardWriteError> {
+    let CallChanges { mut writes, idempotent, shared: change, is_stored, .. } = changes;
     let mut staged = writes.extract_if(.., |write| feed::is_staged(write)).last();
     if !receivers.is_empty() {
-        let undelivered = shared.undelivered(&*opened.view)?;
+        let undelivered = shared.undelivered(&*handle.view)?;
         if !is_stored && *undelivered >= UNDELIVERED_MAX {
-            let words = format!("{undelivered} messages from {} are awaiting delivery", job.workload.name);
-            return Err(NotWritten::Busy(words));
+            let message = format!("{undelivered} messages from {} are awaiting delivery", call.workload.name);
+            return Err(ShardWriteError::Busy(message));
         }
         *undelivered += receivers.len();
     }
-    let mut writes = opened.naming(&context.cluster.view()).named(AllRules, writes, receivers);
+    let mut writes = handle.message_naming(&context.cluster.view()).assign_names(AllRules, writes, receivers);
     if let Some(change) = change {
-        writes.extend(change(&*opened.view, shared)?);
+        writes.extend(change(&*handle.view, shared)?);
     }
-    if let Some(key) = erasure::asked_in(&writes) {
-        opened.note_erasure()?;
-        let begun = erasure::begun(&*opened.view, key, context.time.now().unwrap_or(0))?;
-        writes.extend(begun);
-        staged = Some(feed::removed());
+    if let Some(key) = erasure::requested_key(&writes) {
+        handle.record_erasure()?;
+        let marker_rows = erasure::start_writes(&*handle.view, key, context.time.now().unwrap_or(0))?;
+        writes.extend(marker_rows);
+        staged = Some(feed::staged_removal());
     }
-    let kept = staged.map(|staged| feed::kept(AllRules, &*opened.view, (job.key(), staged), word()));
-    let (rows, news) = kept.transpose()?.unwrap_or_default();
+    let stored = staged
+        .map(|staged| feed::resolve_staged(AllRules, &*handle.view, (call.key(), staged), event_nonce()));
+    let (rows, notification) = stored.transpose()?.unwrap_or_default();
     writes.extend(rows);
-    let mut changes = indexed(opened, writes)?;
-    let (served, mut growth) = (shared.uncounted.elapsed(), 0);
-    if let Some(call) = &idempotent {
-        let state_bytes_max = guests::limits(&job.workload.spec.limits).state_bytes;
-        let kept = call.changes(&*opened.view, state_bytes_max, (version, reply), served)?;
-        growth = opened.view.growth_of_unmetered(&kept)?;
-        changes.extend(kept);
+    let mut changes = with_index_rows(handle, writes)?;
+    let (served, mut growth) = (shared.aged_until.elapsed(), 0);
+    if let Some(idempotency) = &idempotent {
+        let state_bytes_max = guests::limits(&call.workload.spec.limits).state_bytes;
+        let stored = idempotency.record_reply(&*handle.view, state_bytes_max, (version, reply), served)?;
+        growth = handle.view.unmetered_growth(&stored)?;
+        changes.extend(stored);
     }
     if changes.is_empty() {
-        return Ok(Wrote::Nothing);
+        return Ok(LogEffect::Unchanged);
     }
-    submit((context, job, opened), to_log(changes), Some(to_keep(reply)), order).await?;
+    submit((context, call, handle), to_changes(changes), Some(encode_for_log(reply)), order).await?;
     if idempotent.is_some() {
-        shared.uncounted += served;
-        opened.view.note_unmetered(growth);
+        shared.aged_until += served;
+        handle.view.add_unmetered(growth);
     }
-    if let Some(news) = news {
-        let object = ObjectName { workload: job.workload.name.clone(), key: job.key().to_owned() };
-        let upto = feed::told_after(AllRules, opened.state.last());
-        let commit = Commit { at: (opened.shard, opened.epoch), upto, committed: opened.state.committed() };
-        context.audience.tell(object, news, commit);
+    if let Some(notification) = notification {
+        let object = ObjectName { workload: call.workload.name.clone(), key: call.key().to_owned() };
+        let upto = feed::event_gate(AllRules, handle.state.last());
+        let commit =
+            CommitBarrier { at: (handle.shard, handle.epoch), upto, committed: handle.state.committed() };
+        context.subscriptions.notify(object, notification, commit);
     }
-    Ok(Wrote::Something)
+    Ok(LogEffect::Appended)
 }
 
-/// A word for the id of an event.
-pub(super) fn word() -> u32 {
+/// Returns the random part of an event ID.
+pub(super) fn event_nonce() -> u32 {
     rand::random()
 }
 
-/// A call's changes, with those of the rows by which timers, and values that expire, are found.
-fn indexed(opened: &Opened, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
-    if writes.iter().any(|write| value_of(&write.key).is_some()) {
-        opened.note_expiry()?;
+/// Adds the index rows for timers and expiring values to a call's writes.
+fn with_index_rows(handle: &StateHandle, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
+    if writes.iter().any(|write| parse_ttl_row(&write.key).is_some()) {
+        handle.record_expiry()?;
     }
-    let writes = if opened.may_expire()? { with_expiry(&*opened.view, writes)? } else { writes };
-    with_index(&*opened.view, writes)
+    let writes = if handle.may_expire()? { with_expiry(&*handle.view, writes)? } else { writes };
+    with_index(&*handle.view, writes)
 }

@@ -1,63 +1,53 @@
-//! What all shard tasks of a node share.
+//! The context shared by all shard tasks of a node.
 
 use std::sync::Arc;
 
 use shardloom_sharding::ids::NodeId;
 use tokio_util::task::TaskTracker;
 
-use super::Warm;
+use super::WarmInstance;
 use super::commit_latency::CommitLatency;
-use super::instances::Instances;
-use super::question_lock::Objects;
-use crate::admission::KeyBounds;
-use crate::calls::follow_up::agenda::Agenda;
-use crate::calls::follow_up::audience::Audience;
-use crate::calls::follow_up::undelivered::Undelivered;
-use crate::calls::other_objects::Asks;
+use super::instances::InstancePool;
+use super::query_lock::ObjectLocks;
+use crate::admission::KeyLimiter;
+use crate::calls::follow_up::subscriptions::Subscriptions;
+use crate::calls::follow_up::timer_queue::TimerQueue;
+use crate::calls::follow_up::undelivered::DeliveryQueue;
+use crate::calls::other_objects::QueryQueue;
 use crate::calls::records::CallRecords;
 use crate::calls::records::version_counts::VersionCounts;
 use crate::calls::start_guard::StartGuard;
 use crate::cluster::ClusterClient;
 use crate::cluster::time::ClusterTime;
-use crate::guests::Guests;
+use crate::guests::GuestRuntime;
 use crate::telemetry::metrics::Metrics;
 
-/// What all shard tasks of a node share.
+/// The services and state shared by all shard tasks of a node.
 pub struct TaskContext {
-    /// Where the state of shards is.
     pub cluster: Arc<ClusterClient>,
-    /// The node, as guests are told.
+    /// This node's ID, as reported to guests.
     pub node: NodeId,
-    /// How many shards there are, as guests are told.
+    /// The number of shards, as reported to guests.
     pub shard_count: u32,
-    /// Where components come from.
-    pub guests: Arc<Guests>,
-    /// Counts.
+    pub guests: Arc<GuestRuntime>,
     pub metrics: Arc<Metrics>,
-    /// How versions fare.
     pub version_counts: Arc<VersionCounts>,
-    /// What is remembered of calls.
     pub records: Arc<CallRecords>,
-    /// Guests whose responses have begun, each of which ends with its caller.
+    /// The tasks of guests that are streaming a response. Each stops when its caller disconnects.
     pub streams: TaskTracker,
-    /// How long results wait for their commit.
     pub commit_latency: Arc<CommitLatency>,
     /// Decides whether a forwarded attempt may still start.
     pub start_guard: Arc<StartGuard>,
-    /// Guests for whichever object is called next.
-    pub instances: Instances<Warm>,
-    /// The objects that are asked.
-    pub objects: Objects,
-    /// Where the questions of guests go.
-    pub asks: Arc<Asks>,
-    /// Who follows the objects.
-    pub audience: Arc<Audience>,
-    /// When timers are due.
-    pub agenda: Arc<Agenda>,
-    /// By which clock.
+    /// The pool of instances for object-scope calls.
+    pub instances: InstancePool<WarmInstance>,
+    /// The locks that order each object's queries and writes.
+    pub object_locks: ObjectLocks,
+    pub queries: Arc<QueryQueue>,
+    pub subscriptions: Arc<Subscriptions>,
+    pub timer_queue: Arc<TimerQueue>,
+    /// The clock for timers.
     pub time: Arc<ClusterTime>,
-    /// Where messages wait to be delivered.
-    pub undelivered: Arc<Undelivered>,
-    /// How many calls there are for keys that are bounded.
-    pub bounds: Arc<KeyBounds>,
+    pub deliveries: Arc<DeliveryQueue>,
+    /// Call counts for keys that have limits.
+    pub limiter: Arc<KeyLimiter>,
 }

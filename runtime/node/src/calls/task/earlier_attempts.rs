@@ -1,49 +1,53 @@
-//! What a call is told that earlier attempts may have carried out.
+//! Determines the outcome of a call that an earlier attempt may have executed.
 
-use shardloom_cluster::shards::state::Earlier;
+use shardloom_cluster::shards::state::PriorOutcome;
 use shardloom_host::{StateError, StateView};
-use shardloom_objects::replies::{Idempotent, Known};
-use shardloom_protocol::call::{Given, GuestReply};
+use shardloom_objects::replies::{IdempotencyStatus, IdempotentCall};
+use shardloom_protocol::call::{GuestReply, ReplySource};
 use shardloom_sharding::ids::{Epoch, Position};
 
-use crate::calls::outcome::Outcome;
+use crate::calls::outcome::CallOutcome;
 use crate::cluster::state::ShardState;
 use crate::problem::{Code, Problem};
 
-/// What the shard says of a call by its request's id; nothing, if it is new. The position is up to where the
-/// log must be committed before the caller may hear it.
+/// Looks up a call by its request ID, and returns `None` if it is new. Otherwise returns its outcome, and the
+/// log position that must be committed before the outcome is released.
 ///
-/// # Errors
-/// The state cannot be read, or the shard is not served here.
-pub fn settled(
+/// Fails if the state cannot be read or the shard is not served here.
+pub fn find_outcome(
     state: &ShardState,
     request: u128,
-    (view, keyed): (&dyn StateView, Option<&Idempotent>),
+    (view, idempotent): (&dyn StateView, Option<&IdempotentCall>),
     (epoch, version): (Epoch, u64),
-) -> Result<Option<(Outcome, Position)>, StateError> {
-    let ran = |version, given, reply: GuestReply| Outcome::Ran { epoch, version, given, answer: Ok(reply) };
-    let (upto, given, words) = match state.earlier(request)? {
-        Earlier::Nothing => return Ok(None),
-        Earlier::Replied(upto, kept) => match postcard::from_bytes(&kept) {
-            Ok(reply) => return Ok(Some((ran(version, Given::Now, reply), upto))),
-            Err(_) => (upto, Given::Now, CARRIED_OUT),
+) -> Result<Option<(CallOutcome, Position)>, StateError> {
+    let ran =
+        |version, given, reply: GuestReply| CallOutcome::Ran { epoch, version, given, answer: Ok(reply) };
+    let (upto, given, message) = match state.earlier_attempt(request)? {
+        PriorOutcome::NotExecuted => return Ok(None),
+        PriorOutcome::Replied(upto, stored) => match postcard::from_bytes(&stored) {
+            Ok(reply) => return Ok(Some((ran(version, ReplySource::Now, reply), upto))),
+            Err(_) => (upto, ReplySource::Now, REPLY_LOST),
         },
-        Earlier::CarriedOut(upto) => (upto, Given::Now, CARRIED_OUT),
-        // It may be the doing of another request under the same key.
-        Earlier::Unknown if keyed.is_some() => (state.last(), Given::Before, IN_DOUBT_BY_KEY),
-        Earlier::Unknown => (state.last(), Given::Before, IN_DOUBT),
+        PriorOutcome::Executed(upto) => (upto, ReplySource::Now, REPLY_LOST),
+        // A stored reply may come from another request with the same idempotency key.
+        PriorOutcome::Unknown if idempotent.is_some() => (state.last(), ReplySource::Before, IN_DOUBT_BY_KEY),
+        PriorOutcome::Unknown => (state.last(), ReplySource::Before, IN_DOUBT),
     };
-    // Under an idempotency key larger replies are kept, and for longer.
-    let known = keyed.map_or(Ok(Known::Nothing), |call| call.look_up(view))?;
-    let words = match known {
-        Known::Replied(version, Some(reply)) => return Ok(Some((ran(version, given, reply), upto))),
-        Known::Replied(_, None) => CARRIED_OUT,
-        Known::Nothing | Known::ForAnother | Known::Other => words,
+    // With an idempotency key, larger replies are stored, and for longer.
+    let known = idempotent.map_or(Ok(IdempotencyStatus::Unknown), |idempotency| idempotency.look_up(view))?;
+    let message = match known {
+        IdempotencyStatus::Replied(version, Some(reply)) => {
+            return Ok(Some((ran(version, given, reply), upto)));
+        }
+        IdempotencyStatus::Replied(_, None) => REPLY_LOST,
+        IdempotencyStatus::Unknown
+        | IdempotencyStatus::DifferentCaller
+        | IdempotencyStatus::DifferentRequest => message,
     };
-    Ok(Some((Outcome::Failed(Problem::new(Code::OwnerLost, words).at(epoch)), upto)))
+    Ok(Some((CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)), upto)))
 }
 
-const CARRIED_OUT: &str = "the call was executed, but its reply is lost: it was too large to store, or \
+const REPLY_LOST: &str = "the call was executed, but its reply is lost: it was too large to store, or \
     newer replies replaced it. Read the state instead of retrying";
 const IN_DOUBT: &str = "the call was lost in transit too long ago to determine whether it was executed. \
     Check the state before retrying";

@@ -1,88 +1,99 @@
-//! The turn in which an object is [erased](shardloom_objects::erasure).
+//! Executes the [erasure](shardloom_objects::erasure) of an object.
 
 use shardloom_host::Write;
 use shardloom_objects::erasure::{self, Erasure};
 use shardloom_objects::replies;
 use shardloom_protocol::live::ObjectName;
 
-use super::changes::Changes;
-use super::large_values::{committed, write};
-use super::timer::done;
-use super::{Ended, GuestReply, Job, Opened, ShardTask, TaskContext, Wrote, trouble};
-use crate::access::AllowedRun;
-use crate::cluster::state::NotWritten;
+use super::changes::CallChanges;
+use super::large_values::{wait_for_commit, write};
+use super::timer::empty_reply;
+use super::{
+    CallCompletion, GuestReply, LogEffect, QueuedCall, ShardTask, StateHandle, TaskContext, read_failure,
+};
+use crate::access::AuthorizedRun;
+use crate::cluster::state::ShardWriteError;
 
 impl ShardTask {
-    /// Erases an object, as somebody has asked by hand. The reply says whether it has kept anything.
+    /// Erases an object at an operator's request. The reply says whether the object had any data.
     pub(super) async fn erase(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
         key: &str,
-    ) -> Ended {
-        if let Some(refused) = self.unless_of_objects(job, workload, opened) {
-            return refused;
+    ) -> CallCompletion {
+        if let Some(rejection) = self.reject_shard_scope(call, workload, handle) {
+            return rejection;
         }
-        let reply = match erasure::keeps_anything(&*opened.view, key) {
-            Ok(kept) => GuestReply { body: kept.to_string().into(), ..done() },
+        let reply = match erasure::has_data(&*handle.view, key) {
+            Ok(has_data) => GuestReply { body: has_data.to_string().into(), ..empty_reply() },
             Err(error) => {
-                return Ended {
-                    outcome: trouble(error, job),
-                    wrote: Wrote::Nothing,
-                    upto: opened.state.last(),
+                return CallCompletion {
+                    outcome: read_failure(error, call),
+                    wrote: LogEffect::Unchanged,
+                    upto: handle.state.last(),
                 };
             }
         };
-        let changes = Changes { writes: vec![erasure::asked(key)], ..Changes::default() };
-        let written = write(&self.context, job, opened, changes, (workload.version, &reply)).await;
-        let written = self.unless_deleted(job, written);
-        self.ended(
+        let changes = CallChanges { writes: vec![erasure::request_write(key)], ..CallChanges::default() };
+        let written = write(&self.context, call, handle, changes, (workload.version, &reply)).await;
+        let written = self.check_not_deleted(call, written);
+        self.complete(
             workload,
             written,
             Ok(Ok(reply)),
-            (job.permit.epoch(), workload.version),
-            opened.state.last(),
+            (call.permit.epoch(), workload.version),
+            handle.state.last(),
         )
     }
 }
 
-/// Takes the steps in the turn that has marked the object, so that its rows are gone when the caller hears of
-/// it. Returns whether it has completed an erasure.
-pub(super) async fn follow(context: &TaskContext, (job, opened): (&Job, &Opened), key: &str) -> bool {
-    // It is decided. What is left if this fails goes by the timer, or before the next call.
-    finish(context, (job, opened), key).await.unwrap_or_else(|error| {
-        tracing::debug!(shard = %opened.shard, %error, "failed to delete an erased object's rows");
+/// Completes an erasure in the call that marked the object, so that its rows are gone when the caller gets
+/// the reply. Returns whether it completed an erasure.
+pub(super) async fn try_finish(
+    context: &TaskContext,
+    (call, handle): (&QueuedCall, &StateHandle),
+    key: &str,
+) -> bool {
+    // The erasure is already decided. If this fails, a timer or the next call deletes the remaining rows.
+    finish(context, (call, handle), key).await.unwrap_or_else(|error| {
+        tracing::debug!(shard = %handle.shard, %error, "failed to delete an erased object's rows");
         false
     })
 }
 
-/// Takes the steps that are left of an object's erasure, if it is marked. Returns whether it was.
+/// Runs the remaining steps of an object's erasure, if the object is marked. Returns whether it was marked.
 pub(super) async fn finish(
     context: &TaskContext,
-    (job, opened): (&Job, &Opened),
+    (call, handle): (&QueuedCall, &StateHandle),
     key: &str,
-) -> Result<bool, NotWritten> {
-    let mut erasure = Erasure::of(key);
-    if !erasure.is_under_way(&*opened.view)? {
+) -> Result<bool, ShardWriteError> {
+    let mut erasure = Erasure::new(key);
+    if !erasure.is_in_progress(&*handle.view)? {
         return Ok(false);
     }
-    context.records.forget(&job.workload.name, key);
-    context.records.erased.push(ObjectName { workload: job.workload.name.clone(), key: key.to_owned() });
-    while erasure.is_under_way(&*opened.view)? {
-        // Others on the shard wait behind one step at most.
-        committed(job, opened, opened.state.last()).await?;
-        let mut shared = opened.shared_rows().await;
-        let Some(step) = erasure.step(&*opened.view, context.time.now().unwrap_or(0))? else { break };
-        let growth = opened.view.growth_of_unmetered(&replies_in(&step.writes))?;
-        let changes =
-            Changes { writes: shared.count(&*opened.view, step)?, is_apart: true, ..Changes::default() };
-        write(context, job, opened, changes, (0, &done())).await.inspect_err(|_| shared.recount())?;
-        opened.view.note_unmetered(growth);
+    context.records.forget(&call.workload.name, key);
+    context.records.erased.push(ObjectName { workload: call.workload.name.clone(), key: key.to_owned() });
+    while erasure.is_in_progress(&*handle.view)? {
+        // Wait for the commit, so that other calls on the shard queue behind at most one step.
+        wait_for_commit(call, handle, handle.state.last()).await?;
+        let mut shared = handle.lock_shared_rows().await;
+        let Some(step) = erasure.step(&*handle.view, context.time.now().unwrap_or(0))? else { break };
+        let growth = handle.view.unmetered_growth(&reply_writes(&step.writes))?;
+        let changes = CallChanges {
+            writes: shared.track_change(&*handle.view, step)?,
+            is_auxiliary: true,
+            ..CallChanges::default()
+        };
+        write(context, call, handle, changes, (0, &empty_reply()))
+            .await
+            .inspect_err(|_| shared.invalidate_counts())?;
+        handle.view.add_unmetered(growth);
     }
     Ok(true)
 }
 
-/// The writes to idempotency records, which do not count towards the quota.
-pub(super) fn replies_in(writes: &[Write]) -> Vec<Write> {
+/// Returns the writes to idempotency records, which do not count towards the quota.
+pub(super) fn reply_writes(writes: &[Write]) -> Vec<Write> {
     let is_reply = |write: &&Write| write.key.first().is_some_and(|kind| replies::KINDS.contains(kind));
     writes.iter().filter(is_reply).cloned().collect()
 }

@@ -1,140 +1,152 @@
-//! Gathers what the [account of failures](crate::calls::records::failures) is to say of a call.
+//! Collects the details of a failed call for the [failure log](crate::calls::records::failures).
 
+use shardloom_api::location::CallCause;
 use shardloom_api::logs::Failure;
-use shardloom_api::place::CallCause;
-use shardloom_host::{CallError, LastWords, Reply};
+use shardloom_host::{CallError, ErrorTail, Reply};
 use shardloom_protocol::call::{GuestFailure, GuestReply};
-use shardloom_sharding::timers::{Run, TRIES_MAX};
+use shardloom_sharding::timers::{RunOutcome, TRIES_MAX};
 
-use super::warm_instance::Answered;
-use super::{Errand, Needs, Outcome, ShardTask, outcome};
-use crate::calls::records::failures::{Failed, new_id, of_request, shortened};
-use crate::calls::records::version_counts::{HTTP_ERRORS_FROM, judged};
-use crate::guests::log_lines::telling;
+use super::warm_instance::GuestResult;
+use super::{CallInput, CallKind, CallOutcome, ShardTask, outcome};
+use crate::calls::records::failures::{FailureReport, new_id, request_failure, truncate_text};
+use crate::calls::records::version_counts::{HTTP_ERRORS_FROM, is_version_error};
+use crate::guests::log_lines::filter_backtrace;
 use crate::problem::Code;
 use crate::view::Workload;
 
-/// What has gone wrong in the call under way.
+/// Details of the current call's failure.
 #[derive(Debug, Default)]
-pub(super) struct Trouble {
-    /// By this it is found in the log, where somebody is sent there.
+pub(super) struct FailureContext {
+    /// The ID of the log line, if the caller is referred to the log.
     id: Option<String>,
-    evidence: String,
-    /// The try of a message or a timer, and why it has failed.
-    tried: Option<(Failure, String)>,
+    diagnostics: String,
+    /// The failed attempt of a message or timer, and the reason.
+    failed_attempt: Option<(Failure, String)>,
 }
 
-/// A message or a timer that is tried.
+/// An attempt to execute a message or timer.
 #[derive(Clone, Copy)]
-pub(super) struct Stored<'a> {
+pub(super) struct StoredCall<'a> {
     pub(super) cause: CallCause,
     pub(super) method: &'a str,
-    /// Which try it is, from 1.
-    pub(super) tries: u32,
+    /// The attempt number, starting at 1.
+    pub(super) attempt: u32,
 }
 
 impl ShardTask {
-    /// What a call has come to. Of one that was ended in its midst more is in the guest's log, and its caller
-    /// hears where.
-    pub(super) fn told(
+    /// Converts a guest's result and captures its diagnostics. If the call was aborted, the error refers the
+    /// caller to the details in the guest's log.
+    pub(super) fn classify_result(
         &mut self,
         workload: &Workload,
         result: Result<Reply, CallError>,
-        last_words: impl FnOnce() -> LastWords,
-    ) -> Answered {
+        last_output: impl FnOnce() -> ErrorTail,
+    ) -> GuestResult {
         if result.as_ref().is_ok_and(|reply| reply.status < HTTP_ERRORS_FROM) {
-            return outcome::sort(result);
+            return outcome::classify(result);
         }
-        let trouble = self.trouble.get_or_insert_default();
-        trouble.evidence = evidence(&last_words(), result.as_ref().err());
-        outcome::sort(result).map_err(|mut problem| {
+        let context = self.failure_context.get_or_insert_default();
+        context.diagnostics = format_diagnostics(&last_output(), result.as_ref().err());
+        outcome::classify(result).map_err(|mut problem| {
             if matches!(
                 problem.code,
                 Code::GuestTrap | Code::GuestTimeout | Code::GuestLimit | Code::NoResponse
             ) {
-                let id = trouble.id.insert(new_id());
-                problem.detail.push_str(&where_to_look(&workload.name, id));
+                let id = context.id.insert(new_id());
+                problem.detail.push_str(&log_hint(&workload.name, id));
             }
             problem
         })
     }
 
-    /// Notes that a try has not ended well; says why as its row is to keep it.
-    pub(super) fn note_try(&mut self, stored: Stored<'_>, run: Run, (outcome, why): (&str, &str)) -> String {
-        let Stored { cause, method, tries } = stored;
-        let what = Failure {
+    /// Records a failed attempt, and returns the reason to store in its row.
+    pub(super) fn record_failed_attempt(
+        &mut self,
+        stored: StoredCall<'_>,
+        run: RunOutcome,
+        (outcome, reason): (&str, &str),
+    ) -> String {
+        let StoredCall { cause, method, attempt } = stored;
+        let failure = Failure {
             cause,
             outcome: outcome.to_owned(),
-            method: Some(shortened(method)),
-            tries: Some(tries),
-            given_up: run == Run::Refused || tries >= TRIES_MAX,
+            method: Some(truncate_text(method)),
+            tries: Some(attempt),
+            given_up: run == RunOutcome::Rejected || attempt >= TRIES_MAX,
             ..Failure::default()
         };
-        self.trouble.get_or_insert_default().tried = Some((what, why.to_owned()));
-        // A timer's row counts its tries itself.
-        shortened(&if cause == CallCause::Message {
-            format!("attempt {tries}: {why}")
+        self.failure_context.get_or_insert_default().failed_attempt = Some((failure, reason.to_owned()));
+        // A timer's row has its own attempt count.
+        truncate_text(&if cause == CallCause::Message {
+            format!("attempt {attempt}: {reason}")
         } else {
-            why.to_owned()
+            reason.to_owned()
         })
     }
 
-    /// What is to be noted of a call that is over, if it has not ended well.
-    pub(super) fn failed(
+    /// Returns the failure report for a finished call, or `None` if it succeeded.
+    pub(super) fn take_failure_report(
         &mut self,
-        (workload, needs): (&Workload, &Needs),
-        outcome: &Outcome,
+        (workload, input): (&Workload, &CallInput),
+        outcome: &CallOutcome,
         is_late: bool,
-    ) -> Option<Box<Failed>> {
-        let trouble = self.trouble.take();
-        let is_error = judged(outcome)?;
-        let is_late = is_late && matches!(needs.errand, Errand::Call);
-        if !is_error && !is_late && trouble.as_ref().is_none_or(|trouble| trouble.tried.is_none()) {
+    ) -> Option<Box<FailureReport>> {
+        let context = self.failure_context.take();
+        let is_error = is_version_error(outcome)?;
+        let is_late = is_late && matches!(input.kind, CallKind::Call);
+        if !is_error && !is_late && context.as_ref().is_none_or(|context| context.failed_attempt.is_none()) {
             return None;
         }
-        let Trouble { id, evidence, tried } = *trouble.unwrap_or_default();
-        let (what, reason) = tried.unwrap_or_else(|| {
-            let (word, reason) = match outcome {
-                Outcome::Ran { answer, .. } if is_error => of_answer(answer),
-                Outcome::Failed(problem) => (problem.code.name(), problem.detail.clone()),
+        let FailureContext { id, diagnostics: evidence, failed_attempt } = *context.unwrap_or_default();
+        let (failure, reason) = failed_attempt.unwrap_or_else(|| {
+            let (name, reason) = match outcome {
+                CallOutcome::Ran { answer, .. } if is_error => describe_failure(answer),
+                CallOutcome::Failed(problem) => (problem.code.name(), problem.detail.clone()),
                 _ => (Code::DeadlineExceeded.name(), "the call finished after its deadline".to_owned()),
             };
-            let cause = needs.errand.cause().unwrap_or(CallCause::Client);
-            (Failure { cause, ..of_request(&needs.request, word) }, reason)
+            let cause = input.kind.cause().unwrap_or(CallCause::Client);
+            (Failure { cause, ..request_failure(&input.request, name) }, reason)
         });
-        let is_named = id.is_some() && what.cause == CallCause::Client;
+        let is_referenced = id.is_some() && failure.cause == CallCause::Client;
         let id = id.unwrap_or_else(new_id);
-        let reason = reason.replace(&where_to_look(&workload.name, &id), "");
-        let what =
-            Failure { id, version: Some(workload.version), key: Some(needs.request.key.clone()), ..what };
+        let reason = reason.replace(&log_hint(&workload.name, &id), "");
+        let failure =
+            Failure { id, version: Some(workload.version), key: Some(input.request.key.clone()), ..failure };
         let (workload, shard) = (workload.name.clone(), self.shard);
-        Some(Box::new(Failed { workload, shard, what, reason, evidence, is_named }))
+        Some(Box::new(FailureReport {
+            workload,
+            shard,
+            failure,
+            reason,
+            diagnostics: evidence,
+            is_referenced,
+        }))
     }
 }
 
-/// What a guest has said last, and where it was when it trapped.
-pub(super) fn evidence(last_words: &LastWords, error: Option<&CallError>) -> String {
+/// Returns a guest's last output, and its backtrace if it trapped.
+pub(super) fn format_diagnostics(last_output: &ErrorTail, error: Option<&CallError>) -> String {
     let stack = match error {
-        Some(CallError::Trap(trap)) => telling(&trap.backtrace),
+        Some(CallError::Trap(trap)) => filter_backtrace(&trap.backtrace),
         _ => String::new(),
     };
-    format!("{}\n{stack}", last_words.text()).trim_matches('\n').to_owned()
+    format!("{}\n{stack}", last_output.text()).trim_matches('\n').to_owned()
 }
 
-/// What a guest has answered that is not well: in a word, and in its own.
-pub(super) fn of_answer(answer: &Result<GuestReply, GuestFailure>) -> (&'static str, String) {
+/// Returns the outcome name and the message for a guest's failed reply.
+pub(super) fn describe_failure(answer: &Result<GuestReply, GuestFailure>) -> (&'static str, String) {
     match answer {
         Ok(reply) => {
-            let said = shortened(&String::from_utf8_lossy(&reply.body));
-            (outcome::of_status(reply.status), format!("status {}: {said}", reply.status))
+            let body = truncate_text(&String::from_utf8_lossy(&reply.body));
+            (outcome::status_outcome(reply.status), format!("status {}: {body}", reply.status))
         }
         Err(failure) => {
             let problem = outcome::failure_problem(failure.clone());
-            (problem.code.name(), format!("{}: {}", problem.code.name(), shortened(&problem.detail)))
+            (problem.code.name(), format!("{}: {}", problem.code.name(), truncate_text(&problem.detail)))
         }
     }
 }
 
-fn where_to_look(workload: &str, id: &str) -> String {
+fn log_hint(workload: &str, id: &str) -> String {
     format!(" (`shardloom logs {workload} --containing {id}`)")
 }

@@ -1,9 +1,9 @@
-//! The output gate of a shard task: what a guest has said waits here until everything that it rests on is
+//! The output gate of a shard task, which holds a guest's result until everything that it depends on is
 //! committed.
 //!
-//! Calls run ahead of the quorum: the next one may already see what the last has written. So no result leaves
-//! before the log is committed up to the newest write that the call can have seen, refusals and traps
-//! included (rule 25).
+//! Calls run ahead of the quorum, so a call may read the previous call's uncommitted writes. No result,
+//! including rejections and traps, is released until the log is committed up to the newest write that the
+//! call could have seen (rule 25).
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -15,157 +15,153 @@ use shardloom_sharding::ids::Position;
 use tokio::sync::{oneshot, watch};
 
 use super::commit_latency::CommitLatency;
-use crate::calls::outcome::Outcome;
-use crate::calls::records::version_counts::Tally;
+use crate::calls::outcome::CallOutcome;
+use crate::calls::records::version_counts::CallTracker;
 use crate::cluster::state::ShardState;
 use crate::problem::Code;
 
-/// Results of one shard task that wait at most; beyond that, no further call starts: a task must not run far
-/// ahead of its disks.
+/// The maximum number of held results per shard task. At the limit no further call starts, so that a task
+/// cannot run far ahead of its disks.
 pub const GATED_MAX: usize = 64;
 
-/// A result that waits.
+/// A result held at the output gate.
 #[derive(Debug)]
-pub struct Gated {
-    /// The leave under which the call ran.
+pub struct GatedReply {
+    /// The permit under which the call ran.
     pub permit: CallPermit,
-    /// The result.
-    pub outcome: Outcome,
-    /// Where it goes.
-    pub reply: oneshot::Sender<Outcome>,
-    /// Whether the call has put something into the log.
-    pub wrote: Wrote,
-    /// Up to where the log must be committed first.
+    pub outcome: CallOutcome,
+    pub reply: oneshot::Sender<CallOutcome>,
+    pub wrote: LogEffect,
+    /// The log position that must be committed first.
     pub upto: Position,
-    /// Where it is counted.
-    pub tally: Tally,
-    /// Since when it waits.
+    pub tracker: CallTracker,
+    /// When the result reached the gate.
     pub since: Instant,
 }
 
-/// Whether a call has put something into the log.
+/// Whether a call has appended to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wrote {
-    /// A batch: it may outlive this epoch.
-    Something,
-    /// Nothing: as if it had not run.
-    Nothing,
+pub enum LogEffect {
+    /// The call appended a batch, which may outlive this epoch.
+    Appended,
+    /// The call appended nothing, as if it had not run.
+    Unchanged,
 }
 
-impl Gated {
-    /// Sends the result if it may leave; else it is lost.
-    fn leave(self) {
-        if self.permit.may_answer() {
-            // The permit goes first: a hand-over that waits for this call need not wait for the caller to
-            // read it.
+impl GatedReply {
+    /// Sends the result if the permit is still valid, and abandons it otherwise.
+    fn release(self) {
+        if self.permit.may_reply() {
+            // Drop the permit first, so that a handover that waits for this call need not wait for the caller
+            // to read the reply.
             drop(self.permit);
-            // A guest that streams ends with its caller: that there is no response then is not its doing.
-            let is_left = self.reply.is_closed();
-            let is_silent = matches!(&self.outcome, Outcome::Failed(told) if told.code == Code::NoResponse);
-            if !(is_left && is_silent) {
-                self.tally.note(&self.outcome);
+            // A streaming guest stops when its caller disconnects, so the missing response is not the guest's
+            // fault.
+            let is_disconnected = self.reply.is_closed();
+            let is_no_response =
+                matches!(&self.outcome, CallOutcome::Failed(problem) if problem.code == Code::NoResponse);
+            if !(is_disconnected && is_no_response) {
+                self.tracker.record(&self.outcome);
             }
             let _ = self.reply.send(self.outcome);
         } else {
-            self.lose();
+            self.abandon();
         }
     }
 
-    /// The call is to be routed again: only the log can tell what became of what it has written.
-    fn lose(self) {
+    /// Has the call routed again, because only the log can tell whether its writes committed.
+    fn abandon(self) {
         drop(self.permit);
         let _ = self.reply.send(match self.wrote {
-            Wrote::Something => Outcome::Lost,
-            Wrote::Nothing => Outcome::NotRun,
+            LogEffect::Appended => CallOutcome::Lost,
+            LogEffect::Unchanged => CallOutcome::NotRun,
         });
     }
 }
 
-/// The results of one epoch that wait, in the order of their calls.
+/// The held results of one epoch, in call order.
 #[derive(Debug, Default)]
-pub struct Gate {
-    waiting: VecDeque<Gated>,
+pub struct OutputGate {
+    waiting: VecDeque<GatedReply>,
     committed: Option<watch::Receiver<Position>>,
-    /// Is told how long results wait.
+    /// Receives the time that each result waited.
     commit_latency: Option<Arc<CommitLatency>>,
 }
 
-impl Gate {
-    /// A gate through which nothing has passed.
-    pub fn new(commit_latency: Arc<CommitLatency>) -> Gate {
-        Gate { commit_latency: Some(commit_latency), ..Gate::default() }
+impl OutputGate {
+    pub fn new(commit_latency: Arc<CommitLatency>) -> OutputGate {
+        OutputGate { commit_latency: Some(commit_latency), ..OutputGate::default() }
     }
 
-    /// Turns to another state. What waits for the old one is lost: an epoch that is over commits nothing
-    /// more.
-    pub fn turn_to(&mut self, state: &Arc<ShardState>) -> usize {
+    /// Switches to another epoch's state, and returns the number of results abandoned. A finished epoch
+    /// commits nothing more.
+    pub fn switch_to(&mut self, state: &Arc<ShardState>) -> usize {
         self.committed = Some(state.committed());
-        self.lose_all()
+        self.abandon_all()
     }
 
-    /// Runs a call while results of the calls before it leave as they may: a slow guest holds up nobody who
-    /// is done. Says how many have left.
+    /// Drives `future` while releasing the results of earlier calls as they commit, so that a slow guest does
+    /// not delay finished calls. Also returns the number of results released.
     ///
-    /// The call stays where its caller has pinned it: to move it would copy kilobytes.
-    pub async fn beside<T>(&mut self, mut call: Pin<&mut impl Future<Output = T>>) -> (T, usize) {
-        let mut left = 0;
+    /// The future stays pinned where the caller put it, because moving it would copy kilobytes.
+    pub async fn release_while<T>(&mut self, mut future: Pin<&mut impl Future<Output = T>>) -> (T, usize) {
+        let mut released = 0;
         loop {
             tokio::select! {
-                ended = &mut call => return (ended, left),
-                over = self.progress() => left += over,
+                output = &mut future => return (output, released),
+                count = self.progress() => released += count,
             }
         }
     }
 
-    /// Whether one more result may wait.
-    pub fn has_room(&self) -> bool {
+    /// Returns whether the gate can hold another result.
+    pub fn has_capacity(&self) -> bool {
         self.waiting.len() < GATED_MAX
     }
 
-    /// Whether nothing waits.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Lets a result pass, or keeps it until it may; says how many calls are over by that.
-    pub fn pass(&mut self, gated: Gated) -> usize {
+    /// Adds a result and releases all that are committed. Returns the number of calls that finished.
+    pub fn push(&mut self, gated: GatedReply) -> usize {
         self.waiting.push_back(gated);
         self.release()
     }
 
-    /// Lets everything pass that may by now; says how much.
+    /// Releases all results that are committed, and returns their number.
     pub fn release(&mut self) -> usize {
-        let Some(committed) = &mut self.committed else { return self.lose_all() };
+        let Some(committed) = &mut self.committed else { return self.abandon_all() };
         let upto = *committed.borrow_and_update();
         let before = self.waiting.len();
         while let Some(gated) = self.waiting.pop_front_if(|gated| gated.upto <= upto) {
             if let Some(commit_latency) = &self.commit_latency {
-                commit_latency.note(gated.since.elapsed());
+                commit_latency.record(gated.since.elapsed());
             }
-            gated.leave();
+            gated.release();
         }
         before - self.waiting.len()
     }
 
-    fn lose_all(&mut self) -> usize {
+    fn abandon_all(&mut self) -> usize {
         let lost = self.waiting.len();
-        self.waiting.drain(..).for_each(Gated::lose);
+        self.waiting.drain(..).for_each(GatedReply::abandon);
         lost
     }
 
-    /// Completes when more is committed, or nothing more will be; says how many calls are over by that.
-    /// Never, while nothing waits.
+    /// Waits until more of the log is committed or the epoch ends, and returns the number of calls that
+    /// finished. Never completes while the gate is empty.
     ///
     /// # Cancel safety
-    /// Nothing is lost.
+    /// This method is cancel safe.
     pub async fn progress(&mut self) -> usize {
         if self.waiting.is_empty() {
             return std::future::pending().await;
         }
-        let goes_on = match &mut self.committed {
+        let is_open = match &mut self.committed {
             Some(committed) => committed.changed().await.is_ok(),
             None => false,
         };
-        if goes_on { self.release() } else { self.lose_all() }
+        if is_open { self.release() } else { self.abandon_all() }
     }
 }

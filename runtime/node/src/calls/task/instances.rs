@@ -1,167 +1,166 @@
-//! Instances of workloads whose keys are objects. Each runs for whichever object is called next, on any shard
-//! of the node: so what runs at once takes memory, not how many objects and shards there are.
+//! The instance pool for object-scope workloads. An instance serves whichever object is called next, on any
+//! of the node's shards. Memory use therefore depends on concurrency, not on the number of objects and
+//! shards.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use shardloom_sharding::ids::{Epoch, Position, ShardId};
-use shardloom_sharding::instances::{Fits, Memory};
+use shardloom_sharding::instances::{InstanceMemory, Reusability};
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use crate::view::Edition;
+use crate::view::WorkloadRevision;
 
-/// How long an instance rests before it goes: longer than the pauses of a workload that is in use.
-const RESTS_MAX: Duration = Duration::from_secs(60);
+/// How long an idle instance is retained: longer than the pauses of a workload that is in use.
+const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The instances of this node that rest between two calls, by workload, and turns for those that run.
+/// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
-pub struct Instances<I> {
+pub struct InstancePool<I> {
     busy_max: usize,
-    workloads: Mutex<HashMap<String, Kept<I>>>,
+    workloads: Mutex<HashMap<String, WorkloadPool<I>>>,
 }
 
 #[derive(Debug)]
-struct Kept<I> {
-    turns: Arc<Semaphore>,
-    /// Those of questions: calls that have all the others may be waiting for one (rule 39).
-    questions: Arc<Semaphore>,
-    /// The one that was used last is at the end.
-    resting: VecDeque<Resting<I>>,
+struct WorkloadPool<I> {
+    call_permits: Arc<Semaphore>,
+    /// Queries have separate permits, because the calls that hold all call permits may be waiting for a query
+    /// (rule 39).
+    query_permits: Arc<Semaphore>,
+    /// Ordered by last use, with the most recent at the end.
+    idle: VecDeque<IdleInstance<I>>,
 }
 
 #[derive(Debug)]
-struct Resting<I> {
+struct IdleInstance<I> {
     instance: I,
-    edition: Edition,
-    seen: Seen,
+    edition: WorkloadRevision,
+    observed: ObservedState,
     since: Instant,
 }
 
-/// What an instance may remember: the state of a shard, up to here.
+/// The shard state that an instance may have cached in its memory.
 #[derive(Clone, Debug)]
-pub struct Seen {
-    /// The shard, and its epoch.
+pub struct ObservedState {
     pub at: (ShardId, Epoch),
-    /// The newest write.
+    /// The newest write that the instance could have seen.
     pub upto: Position,
-    /// Up to where that shard's log is committed.
+    /// The shard's commit position.
     pub committed: watch::Receiver<Position>,
 }
 
-impl Seen {
-    fn fits(&self, at: (ShardId, Epoch)) -> Fits {
-        // Before the position: what is committed in between counts.
+impl ObservedState {
+    fn fits(&self, at: (ShardId, Epoch)) -> Reusability {
+        // Check this before the position, so that a commit between the two reads is not missed.
         let is_over = self.committed.has_changed().is_err();
         let is_committed = *self.committed.borrow() >= self.upto;
-        Memory { of: self.at, is_committed, is_over }.fits(AllRules, at)
+        InstanceMemory { source: self.at, is_committed, is_epoch_over: is_over }.reusability(AllRules, at)
     }
 }
 
-impl<I> Instances<I> {
-    /// None yet. So many calls of a workload run at once.
-    pub fn new(busy_max: usize) -> Instances<I> {
-        Instances { busy_max, workloads: Mutex::default() }
+impl<I> InstancePool<I> {
+    /// `busy_max` is the maximum number of concurrent calls per workload.
+    pub fn new(busy_max: usize) -> InstancePool<I> {
+        InstancePool { busy_max, workloads: Mutex::default() }
     }
 
-    fn workloads(&self) -> MutexGuard<'_, HashMap<String, Kept<I>>> {
+    fn workloads(&self) -> MutexGuard<'_, HashMap<String, WorkloadPool<I>>> {
         self.workloads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until one more object of the workload may be busy; those that wait are served in their order.
+    /// Waits for a permit to run another object of the workload. Waiters are served in FIFO order.
     ///
     /// # Cancel safety
-    /// The place among those that wait is lost.
-    pub async fn turn(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
-        self.turn_among(workload, |kept| &kept.turns).await
+    /// Dropping the future loses its position in the queue.
+    pub async fn acquire(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
+        self.acquire_from(workload, |pool| &pool.call_permits).await
     }
 
-    /// The same for a question.
-    ///
-    /// # Cancel safety
-    /// As [`Instances::turn`].
-    pub async fn turn_to_answer(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
-        self.turn_among(workload, |kept| &kept.questions).await
+    /// Like [`Self::acquire`], for a query. It has the same cancel safety.
+    pub async fn acquire_for_query(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
+        self.acquire_from(workload, |pool| &pool.query_permits).await
     }
 
-    async fn turn_among(
+    async fn acquire_from(
         &self,
         workload: &str,
-        of: fn(&Kept<I>) -> &Arc<Semaphore>,
+        select: fn(&WorkloadPool<I>) -> &Arc<Semaphore>,
     ) -> Option<OwnedSemaphorePermit> {
-        let turns = {
+        let permits = {
             let mut workloads = self.workloads();
             match workloads.get(workload) {
-                Some(kept) => Arc::clone(of(kept)),
+                Some(pool) => Arc::clone(select(pool)),
                 None => {
-                    let [turns, questions] = [(); 2].map(|()| Arc::new(Semaphore::new(self.busy_max)));
-                    let kept = Kept { turns, questions, resting: VecDeque::new() };
-                    Arc::clone(of(workloads.entry(workload.to_owned()).or_insert(kept)))
+                    let [permits, query_permits] = [(); 2].map(|()| Arc::new(Semaphore::new(self.busy_max)));
+                    let pool = WorkloadPool { call_permits: permits, query_permits, idle: VecDeque::new() };
+                    Arc::clone(select(workloads.entry(workload.to_owned()).or_insert(pool)))
                 }
             }
         };
-        // They are never closed.
-        turns.acquire_owned().await.ok()
+        // The semaphores are never closed.
+        permits.acquire_owned().await.ok()
     }
 
-    /// An instance of this version that may run on that shard.
-    pub fn take(&self, workload: &str, edition: Edition, at: (ShardId, Epoch)) -> Option<I> {
-        let mut gone = Vec::new();
+    /// Takes an idle instance of this edition that may run on the given shard.
+    pub fn take(&self, workload: &str, edition: WorkloadRevision, at: (ShardId, Epoch)) -> Option<I> {
+        let mut dropped = Vec::new();
         let mut workloads = self.workloads();
-        let resting = &mut workloads.get_mut(workload)?.resting;
+        let idle = &mut workloads.get_mut(workload)?.idle;
         let mut found = None;
-        for index in (0..resting.len()).rev() {
-            match resting[index].seen.fits(at) {
-                Fits::Yes if resting[index].edition == edition => {
-                    found = resting.remove(index);
+        for index in (0..idle.len()).rev() {
+            match idle[index].observed.fits(at) {
+                Reusability::Yes if idle[index].edition == edition => {
+                    found = idle.remove(index);
                     break;
                 }
-                Fits::Never => gone.extend(resting.remove(index)),
-                Fits::Yes | Fits::NotYet => {}
+                Reusability::Never => dropped.extend(idle.remove(index)),
+                Reusability::Yes | Reusability::NotYet => {}
             }
         }
-        // To drop an instance takes a while.
+        // Unlock first, because dropping an instance is slow.
         drop(workloads);
-        drop(gone);
+        drop(dropped);
         found.map(|found| found.instance)
     }
 
-    /// Keeps an instance until it is needed again.
-    pub fn keep(&self, workload: &str, edition: Edition, instance: I, seen: Seen) {
-        let resting = Resting { instance, edition, seen, since: Instant::now() };
-        if let Some(kept) = self.workloads().get_mut(workload) {
-            kept.resting.push_back(resting);
+    /// Returns an instance to the pool.
+    pub fn put(&self, workload: &str, edition: WorkloadRevision, instance: I, observed: ObservedState) {
+        let idle = IdleInstance { instance, edition, observed, since: Instant::now() };
+        if let Some(pool) = self.workloads().get_mut(workload) {
+            pool.idle.push_back(idle);
         }
     }
 
-    /// How many rest.
-    pub fn resting(&self) -> usize {
-        self.workloads().values().map(|kept| kept.resting.len()).sum()
+    /// Returns the number of idle instances.
+    pub fn idle_count(&self) -> usize {
+        self.workloads().values().map(|pool| pool.idle.len()).sum()
     }
 
-    /// Lets go of those that have rested for long, and of all of workloads that are gone; says how many.
-    pub fn follow(&self, is_deployed: impl Fn(&str) -> bool) -> usize {
-        let mut gone = Vec::new();
-        self.workloads().retain(|workload, kept| {
+    /// Drops instances that have been idle for long, and all instances of undeployed workloads. Returns the
+    /// number dropped.
+    pub fn prune(&self, is_deployed: impl Fn(&str) -> bool) -> usize {
+        let mut dropped = Vec::new();
+        self.workloads().retain(|workload, pool| {
             let stays = is_deployed(workload);
-            let old = kept.resting.partition_point(|resting| resting.since.elapsed() >= RESTS_MAX);
-            gone.extend(kept.resting.drain(..if stays { old } else { kept.resting.len() }));
-            // Whoever runs, or waits, has the turns in hand.
-            stays || Arc::strong_count(&kept.turns) > 1 || Arc::strong_count(&kept.questions) > 1
+            let old = pool.idle.partition_point(|idle| idle.since.elapsed() >= IDLE_MAX);
+            dropped.extend(pool.idle.drain(..if stays { old } else { pool.idle.len() }));
+            // Running and waiting calls hold references to the semaphores.
+            stays || Arc::strong_count(&pool.call_permits) > 1 || Arc::strong_count(&pool.query_permits) > 1
         });
-        gone.len()
+        dropped.len()
     }
 
-    /// Lets go of this part of those that rest, of each workload those that were not used for longest; says
-    /// how many.
-    pub fn evict(&self, part: usize) -> usize {
-        let mut gone = Vec::new();
-        for kept in self.workloads().values_mut() {
-            let evicted = kept.resting.len().div_ceil(part);
-            gone.extend(kept.resting.drain(..evicted));
+    /// Drops the least recently used `1 / divisor` of each workload's idle instances. Returns the number
+    /// dropped.
+    pub fn evict(&self, divisor: usize) -> usize {
+        let mut dropped = Vec::new();
+        for pool in self.workloads().values_mut() {
+            let evicted = pool.idle.len().div_ceil(divisor);
+            dropped.extend(pool.idle.drain(..evicted));
         }
-        gone.len()
+        dropped.len()
     }
 }
 
@@ -175,49 +174,49 @@ mod tests {
     const NEXT_EPOCH: (ShardId, Epoch) = (ShardId(1), Epoch(6));
     const ELSEWHERE: (ShardId, Epoch) = (ShardId(2), Epoch(5));
 
-    fn of(version: u64) -> Edition {
-        Edition { version, deployed: 0, secrets: 0 }
+    fn edition(version: u64) -> WorkloadRevision {
+        WorkloadRevision { version, deployed: 0, secrets: 0 }
     }
 
-    fn keep(instances: &Instances<char>, instance: char, upto: u64, log: &watch::Sender<Position>) {
-        let seen = Seen { at: HERE, upto: Position(upto), committed: log.subscribe() };
-        instances.keep("w", of(1), instance, seen);
+    fn put(instances: &InstancePool<char>, instance: char, upto: u64, log: &watch::Sender<Position>) {
+        let observed = ObservedState { at: HERE, upto: Position(upto), committed: log.subscribe() };
+        instances.put("w", edition(1), instance, observed);
     }
 
     #[tokio::test]
-    async fn an_instance_goes_to_another_shard_once_all_that_it_has_seen_is_committed() {
-        let (instances, log) = (Instances::new(2), watch::Sender::new(Position(6)));
-        drop(instances.turn("w").await);
-        keep(&instances, 'a', 7, &log);
-        assert_eq!(instances.take("w", of(1), ELSEWHERE), None);
-        assert_eq!(instances.take("w", of(1), NEXT_EPOCH), None);
-        assert_eq!(instances.take("w", of(1), HERE), Some('a'), "replies here wait for the same");
-        keep(&instances, 'a', 7, &log);
+    async fn instance_changes_shard_after_commit() {
+        let (instances, log) = (InstancePool::new(2), watch::Sender::new(Position(6)));
+        drop(instances.acquire("w").await);
+        put(&instances, 'a', 7, &log);
+        assert_eq!(instances.take("w", edition(1), ELSEWHERE), None);
+        assert_eq!(instances.take("w", edition(1), NEXT_EPOCH), None);
+        assert_eq!(instances.take("w", edition(1), HERE), Some('a'), "replies here wait for the same");
+        put(&instances, 'a', 7, &log);
         log.send_replace(Position(7));
-        assert_eq!(instances.take("w", of(2), ELSEWHERE), None, "it is of another version");
-        assert_eq!(instances.take("w", of(1), ELSEWHERE), Some('a'));
-        keep(&instances, 'a', 7, &log);
-        keep(&instances, 'b', 8, &log);
+        assert_eq!(instances.take("w", edition(2), ELSEWHERE), None, "it is of another version");
+        assert_eq!(instances.take("w", edition(1), ELSEWHERE), Some('a'));
+        put(&instances, 'a', 7, &log);
+        put(&instances, 'b', 8, &log);
         drop(log);
         assert_eq!(
-            instances.take("w", of(1), NEXT_EPOCH),
+            instances.take("w", edition(1), NEXT_EPOCH),
             Some('a'),
             "what it has seen was committed before"
         );
         assert_eq!(
-            (instances.take("w", of(1), NEXT_EPOCH), instances.resting()),
+            (instances.take("w", edition(1), NEXT_EPOCH), instances.idle_count()),
             (None, 0),
             "what b has seen never was"
         );
     }
 
     #[tokio::test]
-    async fn objects_that_wait_are_served_in_their_order() {
-        let instances = Instances::<char>::new(1);
-        let first = instances.turn("w").await;
-        let (mut second, mut third) = (Box::pin(instances.turn("w")), Box::pin(instances.turn("w")));
+    async fn waiters_are_served_in_order() {
+        let instances = InstancePool::<char>::new(1);
+        let first = instances.acquire("w").await;
+        let (mut second, mut third) = (Box::pin(instances.acquire("w")), Box::pin(instances.acquire("w")));
         assert!((&mut second).now_or_never().is_none() && (&mut third).now_or_never().is_none());
-        assert!(instances.turn("another").now_or_never().is_some());
+        assert!(instances.acquire("another").now_or_never().is_some());
         drop(first);
         assert!((&mut third).now_or_never().is_none());
         drop((&mut second).now_or_never());
@@ -225,16 +224,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn instances_of_a_workload_that_is_gone_go_and_those_unused_for_longest_make_room() {
-        let (instances, log) = (Instances::new(1), watch::Sender::new(Position(0)));
-        let turn = instances.turn("w").await;
+    async fn prunes_undeployed_and_evicts_lru() {
+        let (instances, log) = (InstancePool::new(1), watch::Sender::new(Position(0)));
+        let permit = instances.acquire("w").await;
         for instance in ['a', 'b', 'c'] {
-            keep(&instances, instance, 0, &log);
+            put(&instances, instance, 0, &log);
         }
-        assert_eq!((instances.follow(|_| true), instances.evict(3)), (0, 1));
-        assert_eq!(instances.take("w", of(1), HERE), Some('c'));
-        assert_eq!((instances.follow(|_| false), instances.resting()), (1, 0));
-        assert!(instances.turn("w").now_or_never().is_none(), "its call is under way");
-        drop(turn);
+        assert_eq!((instances.prune(|_| true), instances.evict(3)), (0, 1));
+        assert_eq!(instances.take("w", edition(1), HERE), Some('c'));
+        assert_eq!((instances.prune(|_| false), instances.idle_count()), (1, 0));
+        assert!(instances.acquire("w").now_or_never().is_none(), "its call is under way");
+        drop(permit);
     }
 }

@@ -1,79 +1,80 @@
-//! Writes what a call has changed. Of large values the parts go first, in batches that leave room in the log
-//! for others (rule 38).
+//! Writes a call's changes. The chunks of large values go first, in batches that leave space in the log for
+//! other calls (rule 38).
 
 use std::mem::take;
 
 use shardloom_host::{StateError, StateView};
-use shardloom_objects::bounds::ENTRY_BYTES_MAX;
+use shardloom_objects::limits::ENTRY_BYTES_MAX;
 use shardloom_objects::parts::{
-    Batch, PART_BYTES, Parts, UNDIVIDED_BYTES_MAX, bytes_of, divide, fit, next_batch,
+    PART_BYTES, Parts, SplitBatch, UNSPLIT_BYTES_MAX, fit, next_batch, split_values, total_bytes,
 };
-use shardloom_objects::rows::Kind;
+use shardloom_objects::rows::RowKind;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::timeout_at;
 
-use super::changes::{Changes, write_undivided};
-use super::submit::{Order, submit};
-use super::{GuestReply, Job, Opened, TaskContext, Wrote};
-use crate::cluster::state::{NotWritten, to_log};
+use super::changes::{CallChanges, write_unchunked};
+use super::submit::{WriteOrder, submit};
+use super::{GuestReply, LogEffect, QueuedCall, StateHandle, TaskContext};
+use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::cluster::workload_state::StagedBytes;
 
-/// Parts that one batch removes after an overwrite: as many as one batch writes.
+/// The number of chunks that one batch removes after an overwrite, which equals the number that one batch
+/// writes.
 const STAGED_REMOVAL_ROWS_MAX: usize = 2;
 
-/// Writes what a call has changed, with its reply.
+/// Writes a call's changes and its reply.
 pub(super) async fn write(
     context: &TaskContext,
-    job: &Job,
-    opened: &Opened,
-    changes: Changes<'_>,
+    call: &QueuedCall,
+    handle: &StateHandle,
+    changes: CallChanges<'_>,
     reply: (u64, &GuestReply),
-) -> Result<Wrote, NotWritten> {
-    if fit(&changes.writes, UNDIVIDED_BYTES_MAX) && !opened.may_be_divided()? {
-        return write_undivided((context, job, opened), changes, reply).await;
+) -> Result<LogEffect, ShardWriteError> {
+    if fit(&changes.writes, UNSPLIT_BYTES_MAX) && !handle.may_have_chunks()? {
+        return write_unchunked((context, call, handle), changes, reply).await;
     }
-    if context.cluster.view().formats.0 < Kind::BesideValue.level() {
+    if context.cluster.view().format_level.0 < RowKind::Auxiliary.level() {
         let entry_max = ENTRY_BYTES_MAX as usize;
         if fit(&changes.writes, entry_max) {
-            return write_undivided((context, job, opened), changes, reply).await;
+            return write_unchunked((context, call, handle), changes, reply).await;
         }
-        let words = format!(
+        let message = format!(
             "until all nodes are upgraded, a value is limited to {PART_BYTES} bytes and a call's writes to \
              {entry_max} bytes"
         );
-        return Err(NotWritten::TooLarge(words));
+        return Err(ShardWriteError::TooLarge(message));
     }
-    // What is rare is boxed.
-    Box::pin(write_divided((context, job, opened), changes, reply)).await
+    // Boxed because this path is rare.
+    Box::pin(write_chunked((context, call, handle), changes, reply)).await
 }
 
-/// The same where a value is in parts, or has to be.
-async fn write_divided(
-    (context, job, opened): (&TaskContext, &Job, &Opened),
-    mut changes: Changes<'_>,
+/// Writes a call's changes when a value is chunked or needs to be.
+async fn write_chunked(
+    (context, call, handle): (&TaskContext, &QueuedCall, &StateHandle),
+    mut changes: CallChanges<'_>,
     reply: (u64, &GuestReply),
-) -> Result<Wrote, NotWritten> {
-    let read = |key: &[u8]| opened.view.get(key);
-    let divided = divide(&read, take(&mut changes.writes), id)?;
+) -> Result<LogEffect, ShardWriteError> {
+    let read = |key: &[u8]| handle.view.get(key);
+    let divided = split_values(&read, take(&mut changes.writes), random_id)?;
     let new: Vec<Parts> = divided.values.iter().map(|(parts, _)| *parts).collect();
     if !new.is_empty() {
-        opened.note_divided()?;
+        handle.record_chunks()?;
     }
-    let mut staged = opened.view.stage();
+    let mut staged = handle.view.stage();
     let written = async {
-        let mut wrote = Wrote::Nothing;
+        let mut wrote = LogEffect::Unchanged;
         for batch in divided.batches(AllRules) {
             match batch {
-                Batch::Parts(rows) => {
-                    let bytes = bytes_of(&rows) as u64;
-                    submit((context, job, opened), to_log(rows), None, Order::Any).await?;
+                SplitBatch::Parts(rows) => {
+                    let bytes = total_bytes(&rows) as u64;
+                    submit((context, call, handle), to_changes(rows), None, WriteOrder::Any).await?;
                     staged.add(bytes);
-                    committed(job, opened, opened.state.last()).await?;
+                    wait_for_commit(call, handle, handle.state.last()).await?;
                 }
-                Batch::Call(writes) => {
-                    let changes = Changes { writes, ..take(&mut changes) };
-                    wrote = write_undivided((context, job, opened), changes, reply).await?;
+                SplitBatch::Call(writes) => {
+                    let changes = CallChanges { writes, ..take(&mut changes) };
+                    wrote = write_unchunked((context, call, handle), changes, reply).await?;
                 }
             }
         }
@@ -81,19 +82,25 @@ async fn write_divided(
     }
     .await;
     let unused = if written.is_ok() { &divided.replaced } else { &new };
-    remove_staged(context, job, opened, unused, staged).await;
+    remove_staged(context, call, handle, unused, staged).await;
     written
 }
 
-/// Removes parts that no value names. What is left if that fails goes when the next epoch begins.
-pub(super) async fn remove(context: &TaskContext, job: &Job, opened: &Opened, parts: &[Parts]) {
-    remove_staged(context, job, opened, parts, opened.view.stage()).await;
+/// Deletes chunks that no value refers to. If this fails, the rest are deleted at the start of the next
+/// epoch.
+pub(super) async fn remove_chunks(
+    context: &TaskContext,
+    call: &QueuedCall,
+    handle: &StateHandle,
+    parts: &[Parts],
+) {
+    remove_staged(context, call, handle, parts, handle.view.stage()).await;
 }
 
 async fn remove_staged(
     context: &TaskContext,
-    job: &Job,
-    opened: &Opened,
+    call: &QueuedCall,
+    handle: &StateHandle,
     parts: &[Parts],
     mut staged: StagedBytes<'_>,
 ) {
@@ -101,25 +108,29 @@ async fn remove_staged(
     // The quota briefly counts the parts of the batch that is being submitted, so keep that batch small.
     let batch_rows = if staged.is_empty() { usize::MAX } else { STAGED_REMOVAL_ROWS_MAX };
     while let Some(next) = next_batch(&mut rows.by_ref().take(batch_rows)) {
-        staged.subtract((bytes_of(&next) + next.len() * PART_BYTES) as u64);
-        if let Err(error) = submit((context, job, opened), to_log(next), None, Order::Any).await {
-            tracing::debug!(shard = %opened.shard, %error, "failed to delete chunks of a value");
+        staged.subtract((total_bytes(&next) + next.len() * PART_BYTES) as u64);
+        if let Err(error) = submit((context, call, handle), to_changes(next), None, WriteOrder::Any).await {
+            tracing::debug!(shard = %handle.shard, %error, "failed to delete chunks of a value");
             return;
         }
     }
 }
 
-/// Waits until that much of the log is committed.
-pub(super) async fn committed(job: &Job, opened: &Opened, upto: Position) -> Result<(), NotWritten> {
-    let mut committed = opened.state.committed();
+/// Waits until the log is committed up to `upto`.
+pub(super) async fn wait_for_commit(
+    call: &QueuedCall,
+    handle: &StateHandle,
+    upto: Position,
+) -> Result<(), ShardWriteError> {
+    let mut committed = handle.state.committed();
     let committed = committed.wait_for(|committed| *committed >= upto);
-    match timeout_at(job.deadline.into(), committed).await {
+    match timeout_at(call.deadline.into(), committed).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(_)) | Err(_) => Err(NotWritten::NotServed),
+        Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
     }
 }
 
-fn id() -> Result<[u8; 16], StateError> {
+fn random_id() -> Result<[u8; 16], StateError> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|error| StateError::new(error.to_string()))?;
     Ok(id)

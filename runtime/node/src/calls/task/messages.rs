@@ -1,67 +1,69 @@
-//! The turns of messages at their receiver: they arrive, are carried out, or are changed by hand, as
-//! [`inbox`] says.
+//! Handles messages at their receiver: stores them, executes them, and applies operator changes, as [`inbox`]
+//! specifies.
 
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
-use shardloom_api::place::CallCause;
+use shardloom_api::location::CallCause;
 use shardloom_host::{Request, StateError, StateView, Write};
-use shardloom_objects::inbox::{self, Arriving};
-use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, row};
-use shardloom_objects::replies::Idempotent;
+use shardloom_objects::inbox::{self, IncomingMessage};
+use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, row};
+use shardloom_objects::replies::IdempotentCall;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
-use shardloom_protocol::messages::{Delivery, MessageTurn};
+use shardloom_protocol::messages::{Delivery, MessageCommand};
 use shardloom_sharding::protocol::rules::AllRules;
-use shardloom_sharding::timers::Run;
+use shardloom_sharding::timers::RunOutcome;
 
-use super::changes::{Changes, SharedChange};
-use super::failure_report::Stored;
+use super::changes::{CallChanges, SharedChange};
+use super::failure_report::StoredCall;
 use super::large_values::write;
-use super::timer::{Tried, done, stored_request};
-use super::{Ended, Job, Opened, ShardTask, TaskContext, Wrote, outcome, placed};
-use crate::access::{self, AllowedRun, Identity, Refusal, Way};
+use super::timer::{StoredCallResult, empty_reply, stored_request};
+use super::{
+    CallCompletion, LogEffect, QueuedCall, ShardTask, StateHandle, TaskContext, outcome, scope_writes,
+};
+use crate::access::{self, AccessError, AuthorizedRun, Identity, Trigger};
 use crate::calls::key_to_shard::shard_of;
 use crate::calls::shared_rows::WAITING_MAX;
-use crate::cluster::state::NotWritten;
+use crate::cluster::state::ShardWriteError;
 use crate::guests;
 use crate::problem::{Code, Problem};
 use crate::view::Workload;
 
-/// Says by the workload's rows which messages are new, and what else changes with them.
-type Arrivals<'a> =
-    Box<dyn FnOnce(&dyn StateView) -> Result<(Vec<Arriving>, Option<Write>), StateError> + Send + 'a>;
+/// Determines from the workload's rows which messages are new, and which other row changes with them.
+type NewMessagesFn<'a> =
+    Box<dyn FnOnce(&dyn StateView) -> Result<(Vec<IncomingMessage>, Option<Write>), StateError> + Send + 'a>;
 
 impl ShardTask {
-    /// Keeps what another shard delivers, but for what has arrived before (rule 35).
+    /// Stores the messages that another shard delivers, skipping duplicates (rule 35).
     pub(super) async fn deliver(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
         delivery: &Delivery,
-    ) -> Ended {
-        if delivery.to_shard != self.shard || !has_all_keys(&self.context, workload, delivery).await {
-            let words = "these messages now belong to another shard";
-            let problem = Problem::new(Code::Resharding, words).at(job.permit.epoch());
-            let outcome = outcome::Outcome::Failed(problem);
-            return Ended { outcome, wrote: Wrote::Nothing, upto: opened.state.last() };
+    ) -> CallCompletion {
+        if delivery.to_shard != self.shard || !all_keys_match_shard(&self.context, workload, delivery).await {
+            let message = "these messages now belong to another shard";
+            let problem = Problem::new(Code::Resharding, message).with_epoch(call.permit.epoch());
+            let outcome = outcome::CallOutcome::Failed(problem);
+            return CallCompletion { outcome, wrote: LogEffect::Unchanged, upto: handle.state.last() };
         }
         let cluster = self.context.cluster.view();
         let new = move |view: &dyn StateView| {
-            inbox::delivered(AllRules, view, delivery, |sent| {
+            inbox::accept_delivery(AllRules, view, delivery, |sent| {
                 !cluster.is_deleted_since((&delivery.from, &workload.name), delivery.origin, sent.known)
             })
         };
-        self.arrive((job, workload, opened), None, Box::new(new), done()).await
+        self.enqueue((call, workload, handle), None, Box::new(new), empty_reply()).await
     }
 
-    /// Keeps a client's call as a message. The reply names it.
+    /// Stores a client's call as a message. The reply contains the message's ticket.
     pub(super) async fn send(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
         request: &GuestRequest,
-        idempotent: Option<Idempotent>,
-    ) -> Ended {
-        let ticket = ticket(job.id);
-        let arrived = Arrived {
+        idempotent: Option<IdempotentCall>,
+    ) -> CallCompletion {
+        let ticket = derive_ticket(call.id);
+        let arrived = InboxMessage {
             from: None,
             method: request.method.clone(),
             headers: request.headers.clone(),
@@ -71,155 +73,162 @@ impl ShardTask {
         };
         let key = request.key.clone();
         let new = move |_: &dyn StateView| Ok((vec![(key, arrived)], None));
-        let reply = GuestReply { body: format!("{ticket:016x}").into(), ..done() };
-        self.arrive((job, workload, opened), idempotent, Box::new(new), reply).await
+        let reply = GuestReply { body: format!("{ticket:016x}").into(), ..empty_reply() };
+        self.enqueue((call, workload, handle), idempotent, Box::new(new), reply).await
     }
 
-    async fn arrive(
+    async fn enqueue(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
-        idempotent: Option<Idempotent>,
-        new: Arrivals<'_>,
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        idempotent: Option<IdempotentCall>,
+        new: NewMessagesFn<'_>,
         reply: GuestReply,
-    ) -> Ended {
-        let at = (job.permit.epoch(), workload.version);
+    ) -> CallCompletion {
+        let at = (call.permit.epoch(), workload.version);
         let Some(now) = self.context.time.now() else {
             let words =
                 "cluster time is unknown until a majority of voters report their clocks: retry shortly";
-            let written = Err(NotWritten::Busy(words.into()));
-            return self.ended(workload, written, Ok(Ok(reply)), at, opened.state.last());
+            let written = Err(ShardWriteError::Busy(words.into()));
+            return self.complete(workload, written, Ok(Ok(reply)), at, handle.state.last());
         };
-        opened.count_near_quota(workload).await;
+        handle.recount_if_near_quota(workload).await;
         let state_bytes_max = guests::limits(&workload.spec.limits).state_bytes;
-        let changes = Changes {
+        let changes = CallChanges {
             idempotent,
             shared: Some(Box::new(move |view, shared| {
                 let (arriving, mark) = new(view)?;
                 let waiting = shared.waiting(view)?;
                 let bytes: usize = arriving.iter().map(|(_, message)| message.body.len()).sum();
                 if !arriving.is_empty() && *waiting + arriving.len() > WAITING_MAX {
-                    return Err(NotWritten::Busy(format!("{waiting} messages are already queued there")));
+                    return Err(ShardWriteError::Busy(format!(
+                        "{waiting} messages are already queued there"
+                    )));
                 }
                 if !arriving.is_empty() && view.bytes() + bytes as u64 > state_bytes_max {
                     let words =
                         "the workload has reached its state limit on the shard: raise its state_bytes";
-                    return Err(NotWritten::Busy(words.into()));
+                    return Err(ShardWriteError::Busy(words.into()));
                 }
-                let mut writes = shared.count(view, inbox::keep(view, arriving, now)?)?;
+                let mut writes = shared.track_change(view, inbox::enqueue(view, arriving, now)?)?;
                 writes.extend(mark);
                 Ok(writes)
             })),
-            ..Changes::default()
+            ..CallChanges::default()
         };
-        let written = write(&self.context, job, opened, changes, (at.1, &reply)).await;
-        let written = self.unless_deleted(job, written);
-        let upto = inbox::confirmed_after(AllRules, opened.state.last());
-        self.ended_without_guest(workload, written, reply, at, upto)
+        let written = write(&self.context, call, handle, changes, (at.1, &reply)).await;
+        let written = self.check_not_deleted(call, written);
+        let upto = inbox::confirmation_gate(AllRules, handle.state.last());
+        self.complete_without_guest(workload, written, reply, at, upto)
     }
 
-    /// Has the guest carry out the oldest message that waits for a key, and notes in the same batch what
-    /// becomes of it.
-    pub(super) async fn next_message(
+    /// Runs the oldest queued message of a key in the guest, and records the result in the same batch.
+    pub(super) async fn run_next_message(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
-        (key, tries, now): (&str, u32, u64),
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        (key, attempt, now): (&str, u32, u64),
         view: Arc<dyn StateView>,
-    ) -> Ended {
-        let at = (job.permit.epoch(), workload.version);
-        let (number, message) = match inbox::next(AllRules, &*opened.view, key) {
+    ) -> CallCompletion {
+        let at = (call.permit.epoch(), workload.version);
+        let (number, message) = match inbox::next(AllRules, &*handle.view, key) {
             Ok(Some(oldest)) => oldest,
             Ok(None) | Err(_) => {
-                let shared: SharedChange<'_> =
-                    Box::new(move |view, shared| Ok(shared.count(view, inbox::pass_over(view, key, now)?)?));
-                let changes = Changes { shared: Some(shared), ..Changes::default() };
-                let written = write(&self.context, job, opened, changes, (at.1, &done())).await;
-                return self.ended(workload, written, Ok(Ok(done())), at, opened.state.last());
+                let shared: SharedChange<'_> = Box::new(move |view, shared| {
+                    Ok(shared.track_change(view, inbox::skip_unreadable(view, key, now)?)?)
+                });
+                let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
+                let written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
+                return self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last());
             }
         };
-        let request = request_of(workload, key, &message);
-        let Tried { warm, answer, writes } = match self.may_carry_out(workload, &message) {
-            Ok(()) => self.try_stored((job, workload, opened), request, view).await,
-            Err(refusal) => Tried { warm: None, answer: Err(refusal.into()), writes: Vec::new() },
+        let request = message_request(workload, key, &message);
+        let StoredCallResult { warm, answer, writes } = match self.authorize_message(workload, &message) {
+            Ok(()) => self.run_stored((call, workload, handle), request, view).await,
+            Err(denied) => StoredCallResult { warm: None, answer: Err(denied.into()), writes: Vec::new() },
         };
-        let stored = Stored { cause: CallCause::Message, method: &message.method, tries };
-        let Some((run, why)) = self.how((workload, stored), &answer, warm.as_ref()) else {
-            return self.ended(workload, Ok(Wrote::Nothing), answer, at, opened.state.last());
+        let stored = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
+        let Some((run, reason)) = self.classify_attempt((workload, stored), &answer, warm.as_ref()) else {
+            return self.complete(workload, Ok(LogEffect::Unchanged), answer, at, handle.state.last());
         };
-        let mut is_kept = run == Run::Done || writes.is_empty();
-        let (tried, now) = ((key, number, &message), self.context.time.now().unwrap_or(now));
-        let ended_by = |run, why| {
+        let mut is_reusable = run == RunOutcome::Done || writes.is_empty();
+        let (message_ref, now) = ((key, number, &message), self.context.time.now().unwrap_or(now));
+        let changes_for = |run, reason| {
             let shared: SharedChange<'_> = Box::new(move |view, shared| {
-                Ok(shared.count(view, inbox::tried(view, tried, (run, why), now)?)?)
+                Ok(shared
+                    .track_change(view, inbox::record_attempt(view, message_ref, (run, reason), now)?)?)
             });
-            Changes { shared: Some(shared), is_stored: true, ..Changes::default() }
+            CallChanges { shared: Some(shared), is_stored: true, ..CallChanges::default() }
         };
-        let mut changes = ended_by(run, why);
-        let mut reply = done();
-        if let Ok(Ok(given)) = &answer
-            && run == Run::Done
+        let mut changes = changes_for(run, reason);
+        let mut reply = empty_reply();
+        if let Ok(Ok(guest_reply)) = &answer
+            && run == RunOutcome::Done
         {
-            reply = given.clone();
-            changes.writes.extend(placed(workload.spec.state_scope, key, writes));
-            changes.idempotent = message.ticket.map(|ticket| Idempotent::of_message(key, ticket));
+            reply = guest_reply.clone();
+            changes.writes.extend(scope_writes(workload.spec.state_scope, key, writes));
+            changes.idempotent = message.ticket.map(|ticket| IdempotentCall::for_message(key, ticket));
         }
-        let mut written = write(&self.context, job, opened, changes, (at.1, &reply)).await;
-        if let Err(NotWritten::TooLarge(words) | NotWritten::NoReceiver(words)) = &written {
-            // It has no place for what it writes, or sends: a try that has failed.
-            let why = self.note_try(stored, Run::Failed, (Code::GuestLimit.name(), words));
-            let changes = ended_by(Run::Failed, Some(why));
-            written = write(&self.context, job, opened, changes, (at.1, &done())).await;
-            is_kept = false;
+        let mut written = write(&self.context, call, handle, changes, (at.1, &reply)).await;
+        if let Err(ShardWriteError::TooLarge(words) | ShardWriteError::NoReceiver(words)) = &written {
+            // The writes or messages cannot be stored, which counts as a failed attempt.
+            let reason =
+                self.record_failed_attempt(stored, RunOutcome::Failed, (Code::GuestLimit.name(), words));
+            let changes = changes_for(RunOutcome::Failed, Some(reason));
+            written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
+            is_reusable = false;
         }
         if let Some(warm) = warm {
-            self.keep(workload, warm, is_kept && written.is_ok());
+            self.retain_instance(workload, warm, is_reusable && written.is_ok());
         }
-        let written = self.unless_deleted(job, written);
-        // Also where the guest has refused it: others may wait behind it.
-        let answer = answer.map(|_| Ok(done()));
-        self.ended(workload, written, answer, at, opened.state.last())
+        let written = self.check_not_deleted(call, written);
+        // Report success even if the guest rejected the message, because other messages may be queued behind
+        // it.
+        let answer = answer.map(|_| Ok(empty_reply()));
+        self.complete(workload, written, answer, at, handle.state.last())
     }
 
-    /// Whether the version that runs takes this message from whoever has sent it.
-    fn may_carry_out(&self, workload: &AllowedRun, message: &Arrived) -> Result<(), Refusal> {
+    /// Checks that the running version accepts this message from its sender.
+    fn authorize_message(&self, workload: &AuthorizedRun, message: &InboxMessage) -> Result<(), AccessError> {
         if message.from.is_some() {
             return Ok(());
         }
-        let run = access::Run::new(Arc::clone(workload.version()), Way::Left, &message.method);
+        let run =
+            access::RunRequest::new(Arc::clone(workload.version()), Trigger::ClientMessage, &message.method);
         let view = self.context.cluster.view();
-        access::allow(&Identity::Node(self.context.node), run, &view.access).map(drop)
+        access::check_access(&Identity::Node(self.context.node), run, &view.access).map(drop)
     }
 
-    /// Has a message run again, or removes one.
+    /// Retries or deletes a message.
     pub(super) async fn change_message(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
         key: &str,
-        turn: MessageTurn,
-    ) -> Ended {
-        let at = (job.permit.epoch(), workload.version);
+        turn: MessageCommand,
+    ) -> CallCompletion {
+        let at = (call.permit.epoch(), workload.version);
         let number = turn.number;
-        let is_missing = |kind| opened.view.get(&row(kind, key, number)) == Ok(None);
-        if is_missing(GIVEN_UP) && is_missing(WAITING) {
-            let words = format!("there is no message {number} for {key:?}");
-            let problem = Problem::new(Code::NotFound, words).at(at.0);
-            let outcome = outcome::Outcome::Failed(problem);
-            return Ended { outcome, wrote: Wrote::Nothing, upto: opened.state.last() };
+        let is_missing = |kind| handle.view.get(&row(kind, key, number)) == Ok(None);
+        if is_missing(DEAD_LETTER) && is_missing(PENDING) {
+            let message = format!("there is no message {number} for {key:?}");
+            let problem = Problem::new(Code::NotFound, message).with_epoch(at.0);
+            let outcome = outcome::CallOutcome::Failed(problem);
+            return CallCompletion { outcome, wrote: LogEffect::Unchanged, upto: handle.state.last() };
         }
         let now = self.context.time.now().unwrap_or(0);
-        let shared: SharedChange<'_> =
-            Box::new(move |view, shared| Ok(shared.count(view, inbox::by_hand(view, key, turn, now)?)?));
-        let changes = Changes { shared: Some(shared), ..Changes::default() };
-        let written = write(&self.context, job, opened, changes, (at.1, &done())).await;
-        let written = self.unless_deleted(job, written);
-        self.ended(workload, written, Ok(Ok(done())), at, opened.state.last())
+        let shared: SharedChange<'_> = Box::new(move |view, shared| {
+            Ok(shared.track_change(view, inbox::apply_manual_action(view, key, turn, now)?)?)
+        });
+        let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
+        let written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
+        let written = self.check_not_deleted(call, written);
+        self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last())
     }
 }
 
-/// Whether all messages of a delivery are for keys of the shard that it goes to.
-async fn has_all_keys(context: &TaskContext, workload: &Workload, delivery: &Delivery) -> bool {
+/// Returns whether all messages of a delivery are for keys of its destination shard.
+async fn all_keys_match_shard(context: &TaskContext, workload: &Workload, delivery: &Delivery) -> bool {
     let view = context.cluster.view();
-    // What cannot be read is refused as it arrives.
-    for key in inbox::keys(delivery).unwrap_or_default() {
+    // An undecodable delivery is rejected when it is stored.
+    for key in inbox::destination_keys(delivery).unwrap_or_default() {
         if shard_of(&context.guests, &view, workload, &key).await != Ok(delivery.to_shard) {
             return false;
         }
@@ -227,14 +236,14 @@ async fn has_all_keys(context: &TaskContext, workload: &Workload, delivery: &Del
     true
 }
 
-/// The word by which a client may ask for its message: nobody can guess it.
-fn ticket(request: u128) -> u64 {
+/// Derives the unguessable ticket with which a client requests its message's status.
+fn derive_ticket(request: u128) -> u64 {
     let digest: [u8; 32] = Sha256::digest(request.to_be_bytes()).into();
     digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
 }
 
-/// What the guest gets.
-fn request_of(workload: &Workload, key: &str, message: &Arrived) -> Request {
+/// Builds the guest's request for a message.
+fn message_request(workload: &Workload, key: &str, message: &InboxMessage) -> Request {
     let mut request = stored_request(workload, key, (&message.method, &message.body), message.sender());
     request.headers.extend(message.headers.iter().cloned());
     request

@@ -1,89 +1,101 @@
-//! What a caller hears of a call that has run, by what its guest has answered and what was written.
+//! Derives a call's outcome from its guest's result and the result of its write.
 
 use std::time::Duration;
 
-use shardloom_protocol::call::{Executed, Given, GuestFailure, GuestReply};
+use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, ReplySource};
 use shardloom_sharding::ids::{Epoch, Position};
 
-use super::{Ended, Job, Outcome, ShardTask, Wrote, deleted, is_deleted};
-use crate::cluster::state::NotWritten;
+use super::{
+    CallCompletion, CallOutcome, LogEffect, QueuedCall, ShardTask, is_deleted, state_deleted_problem,
+};
+use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::view::Workload;
 
-/// How long after the disk of a shard's owner is full a call waits for another owner, where there may be one.
+/// How long after the owner's disk fills up calls wait for the shard to move, if another node has space.
 const FULL_MOVE_WAIT: Duration = Duration::from_secs(5);
 
 impl ShardTask {
-    /// What comes of a call that has run.
-    pub(super) fn ended(
+    /// Builds the completion of a call that has run.
+    pub(super) fn complete(
         &self,
         workload: &Workload,
-        written: Result<Wrote, NotWritten>,
+        written: Result<LogEffect, ShardWriteError>,
         answer: Result<Result<GuestReply, GuestFailure>, Problem>,
         (epoch, version): (Epoch, u64),
         upto: Position,
-    ) -> Ended {
-        let nothing = |outcome, upto| Ended { outcome, wrote: Wrote::Nothing, upto };
+    ) -> CallCompletion {
+        let nothing = |outcome, upto| CallCompletion { outcome, wrote: LogEffect::Unchanged, upto };
         match (written, answer) {
-            (Ok(wrote), Ok(answer)) => {
-                Ended { outcome: Outcome::Ran { epoch, version, given: Given::Now, answer }, wrote, upto }
+            (Ok(wrote), Ok(answer)) => CallCompletion {
+                outcome: CallOutcome::Ran { epoch, version, given: ReplySource::Now, answer },
+                wrote,
+                upto,
+            },
+            (Ok(wrote), Err(problem)) => {
+                CallCompletion { outcome: CallOutcome::Failed(problem.with_epoch(epoch)), wrote, upto }
             }
-            (Ok(wrote), Err(problem)) => Ended { outcome: Outcome::Failed(problem.at(epoch)), wrote, upto },
-            (Err(NotWritten::NotServed), _) => nothing(Outcome::NotRun, upto),
-            (Err(NotWritten::Deleted), _) => {
-                let problem = deleted(&workload.name).executed(Executed::RolledBack);
-                nothing(Outcome::Failed(problem.at(epoch)), upto)
+            (Err(ShardWriteError::NotServed), _) => nothing(CallOutcome::NotRun, upto),
+            (Err(ShardWriteError::Deleted), _) => {
+                let problem = state_deleted_problem(&workload.name).executed(Executed::RolledBack);
+                nothing(CallOutcome::Failed(problem.with_epoch(epoch)), upto)
             }
-            (Err(NotWritten::DiskFull { full_for }), _) if self.is_moving(full_for) => {
-                nothing(Outcome::NotRun, upto)
+            (Err(ShardWriteError::DiskFull { full_for }), _) if self.is_moving(full_for) => {
+                nothing(CallOutcome::NotRun, upto)
             }
             (Err(error), _) => {
                 let (code, executed) = match error {
-                    NotWritten::TooLarge(_) => (Code::GuestLimit, Executed::RolledBack),
-                    // Nothing is left of it, and its instance goes: as if it had not run, unless it may have
-                    // sent something out.
-                    NotWritten::DiskFull { .. } if workload.spec.grants.is_empty() => {
+                    ShardWriteError::TooLarge(_) => (Code::GuestLimit, Executed::RolledBack),
+                    // Nothing was stored and the instance is dropped, so the call had no effect unless it
+                    // could send external requests.
+                    ShardWriteError::DiskFull { .. } if workload.spec.grants.is_empty() => {
                         (Code::DiskFull, Executed::No)
                     }
-                    NotWritten::DiskFull { .. } => (Code::DiskFull, Executed::RolledBack),
-                    NotWritten::Busy(_) => (Code::Overloaded, Executed::RolledBack),
-                    NotWritten::NoReceiver(_) => (Code::ShardFunctionFailed, Executed::RolledBack),
+                    ShardWriteError::DiskFull { .. } => (Code::DiskFull, Executed::RolledBack),
+                    ShardWriteError::Busy(_) => (Code::Overloaded, Executed::RolledBack),
+                    ShardWriteError::NoReceiver(_) => (Code::ShardFunctionFailed, Executed::RolledBack),
                     _ => (Code::Internal, Executed::RolledBack),
                 };
                 let problem = Problem::new(code, error.to_string()).executed(executed);
-                nothing(Outcome::Failed(problem.at(epoch)), upto)
+                nothing(CallOutcome::Failed(problem.with_epoch(epoch)), upto)
             }
         }
     }
 
-    /// The outcome of a write that ran no guest. If it is too large, the request is at fault.
-    pub(super) fn ended_without_guest(
+    /// Builds the completion of a write that ran no guest. If the write is too large, the request is at
+    /// fault.
+    pub(super) fn complete_without_guest(
         &self,
         workload: &Workload,
-        written: Result<Wrote, NotWritten>,
+        written: Result<LogEffect, ShardWriteError>,
         reply: GuestReply,
         at: (Epoch, u64),
         upto: Position,
-    ) -> Ended {
-        let Err(NotWritten::TooLarge(reason)) = written else {
-            return self.ended(workload, written, Ok(Ok(reply)), at, upto);
+    ) -> CallCompletion {
+        let Err(ShardWriteError::TooLarge(reason)) = written else {
+            return self.complete(workload, written, Ok(Ok(reply)), at, upto);
         };
         let problem = Problem::new(Code::BodyTooLarge, format!("the request cannot be stored: {reason}"));
-        Ended { outcome: Outcome::Failed(problem.at(at.0)), wrote: Wrote::Nothing, upto }
+        CallCompletion {
+            outcome: CallOutcome::Failed(problem.with_epoch(at.0)),
+            wrote: LogEffect::Unchanged,
+            upto,
+        }
     }
 
-    /// Whether the shard is about to go to a node that has room: its caller is better off late than refused.
+    /// Returns whether the shard is about to move to a node with free space. A late reply is better than a
+    /// rejection.
     fn is_moving(&self, full_for: Duration) -> bool {
-        full_for < FULL_MOVE_WAIT && self.context.cluster.view().has_room_elsewhere()
+        full_for < FULL_MOVE_WAIT && self.context.cluster.view().has_space_elsewhere()
     }
 
-    /// What a call has come to, unless its workload's state was deleted since it was taken: the guest may
-    /// have read half of it, and what it has written is where nobody reads.
-    pub(super) fn unless_deleted(
+    /// Returns `written`, or an error if the workload's state was deleted after the call was received. The
+    /// guest may then have read partial state, and its writes are unreachable.
+    pub(super) fn check_not_deleted(
         &self,
-        job: &Job,
-        written: Result<Wrote, NotWritten>,
-    ) -> Result<Wrote, NotWritten> {
-        if is_deleted(job, &self.context.cluster.view()) { Err(NotWritten::Deleted) } else { written }
+        call: &QueuedCall,
+        written: Result<LogEffect, ShardWriteError>,
+    ) -> Result<LogEffect, ShardWriteError> {
+        if is_deleted(call, &self.context.cluster.view()) { Err(ShardWriteError::Deleted) } else { written }
     }
 }

@@ -1,20 +1,20 @@
 //! The output gate for a guest's HTTP requests (rule 25).
 //!
-//! A request cannot be taken back, so it waits until the writes that its call can read are committed. The
-//! guest itself does not wait: calls that send nothing still run ahead of the quorum.
+//! A request cannot be undone, so it waits until the writes that its call can read are committed. The guest
+//! itself does not wait: calls that send nothing still run ahead of the quorum.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use shardloom_host::{Outgoing, OutgoingBody, OutgoingError, Patience, Sent};
+use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts};
 use shardloom_sharding::ids::Position;
 use tokio::sync::watch;
 
 /// Delays the requests of one instance.
 pub(super) struct RequestGate {
-    hosts: Arc<dyn Outgoing>,
-    /// None before the first call: start code reads no state.
+    hosts: Arc<dyn OutgoingHttp>,
+    /// `None` before the first call, because start code reads no state.
     barrier: Mutex<Option<Barrier>>,
 }
 
@@ -25,7 +25,7 @@ struct Barrier {
 }
 
 impl RequestGate {
-    pub(super) fn new(hosts: Arc<dyn Outgoing>) -> Arc<RequestGate> {
+    pub(super) fn new(hosts: Arc<dyn OutgoingHttp>) -> Arc<RequestGate> {
         Arc::new(RequestGate { hosts, barrier: Mutex::default() })
     }
 
@@ -39,12 +39,12 @@ impl RequestGate {
     }
 }
 
-impl Outgoing for RequestGate {
+impl OutgoingHttp for RequestGate {
     fn send(
         &self,
         request: http::Request<OutgoingBody>,
-        patience: Patience,
-    ) -> BoxFuture<'static, Result<Sent, OutgoingError>> {
+        patience: OutgoingTimeouts,
+    ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
         let (hosts, barrier) = (Arc::clone(&self.hosts), self.barrier().clone());
         async move {
             if let Some(Barrier { mut committed, position }) = barrier

@@ -1,125 +1,136 @@
-//! Calls whose bodies are not held whole. The shard is theirs until the head of the response; from then on
-//! the guest goes on by itself, without any state, and the shard's next call gets another instance.
+//! Executes calls with streamed bodies. Such a call occupies the shard until it returns the response head.
+//! The guest then continues on its own without state access, and the shard's next call gets another instance.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_api::logs::Failure;
-use shardloom_host::{Broken, CallEnd, CallError, Request, StateView, Streams};
-use shardloom_objects::object::placed;
+use shardloom_host::{BodyStreams, CallError, CallOutput, Request, ResponseStreamError, StateView};
+use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestRequest;
-use shardloom_threads::follow;
+use shardloom_threads::run_on_call_threads;
 use tokio::sync::oneshot;
 
-use super::failure_report::evidence;
+use super::failure_report::format_diagnostics;
 use super::{
-    Changes, Counts, Ended, Job, Opened, ShardTask, Warm, Wrote, holds_shard_max, outcome, to_host, write,
+    CallChanges, CallCompletion, LogEffect, QueuedCall, ShardTask, StateHandle, VersionCounters,
+    WarmInstance, call_duration_max, outcome, to_host_request, write,
 };
-use crate::access::AllowedRun;
+use crate::access::AuthorizedRun;
 use crate::calls::records::CallRecords;
-use crate::calls::records::failures::{Failed, of_request};
+use crate::calls::records::failures::{FailureReport, request_failure};
 use crate::calls::records::version_counts::HTTP_ERRORS_FROM;
 use crate::problem::Code;
 
-/// A guest that passes bodies on.
-struct Streaming {
-    warm: Warm,
+/// A guest that is streaming its bodies.
+struct StreamingGuest {
+    warm: WarmInstance,
     records: Arc<CallRecords>,
-    /// What is noted if the response breaks off, but for why.
-    failed: Failed,
-    /// Where the call is counted.
-    counts: Option<Arc<Counts>>,
+    /// The report to record if the response is aborted. The reason is filled in then.
+    report: FailureReport,
+    counts: Option<Arc<VersionCounters>>,
 }
 
 impl ShardTask {
-    /// Runs one call up to the head of its response. Its caller is whom the guest ends with.
+    /// Runs a call until it returns the response head. The guest stops when its caller disconnects.
     pub(super) async fn stream(
         &mut self,
-        (job, request, workload): (&Job, &GuestRequest, &AllowedRun),
-        warm: Warm,
-        streams: Streams,
-        (opened, view): (&Opened, Arc<dyn StateView>),
-    ) -> Ended {
+        (call, request, workload): (&QueuedCall, &GuestRequest, &AuthorizedRun),
+        warm: WarmInstance,
+        streams: BodyStreams,
+        (handle, view): (&StateHandle, Arc<dyn StateView>),
+    ) -> CallCompletion {
         let (epoch, version) = (warm.epoch, warm.edition.version);
         let started = Instant::now();
-        let until = job.deadline.min(started + holds_shard_max(workload));
-        let last_words = warm.instance.last_words();
-        warm.gate_requests(opened);
-        let guest = Streaming {
+        let until = call.deadline.min(started + call_duration_max(workload));
+        let last_output = warm.instance.error_tail();
+        warm.gate_requests(handle);
+        let guest = StreamingGuest {
             warm,
             records: Arc::clone(&self.context.records),
-            failed: Failed {
+            report: FailureReport {
                 workload: workload.name.clone(),
                 shard: self.shard,
-                what: Failure { version: Some(version), ..of_request(request, Code::NoResponse.name()) },
+                failure: Failure {
+                    version: Some(version),
+                    ..request_failure(request, Code::NoResponse.name())
+                },
                 reason: String::new(),
-                evidence: String::new(),
-                is_named: false,
+                diagnostics: String::new(),
+                is_referenced: false,
             },
             counts: self.counts.clone(),
         };
-        let (head, at_head) = oneshot::channel();
-        self.context.streams.spawn(follow(guest.run(to_host(request), streams, until, view, head)));
-        let CallEnd { result, writes } = at_head.await.unwrap_or_else(|_| CallEnd {
+        let (head, head_receiver) = oneshot::channel();
+        self.context.streams.spawn(run_on_call_threads(guest.run(
+            to_host_request(request),
+            streams,
+            until,
+            view,
+            head,
+        )));
+        let CallOutput { result, writes } = head_receiver.await.unwrap_or_else(|_| CallOutput {
             result: Err(CallError::Host("the node is shutting down".into())),
             writes: Vec::new(),
         });
-        self.load.ran(started.elapsed());
-        let answer = outcome::of_web(self.told(workload, result, || last_words));
+        self.load.record_call(started.elapsed());
+        let answer = outcome::explain_http_timeout(self.classify_result(workload, result, || last_output));
         let written = match &answer {
             Ok(Ok(head)) if !writes.is_empty() && !request.is_preflight() => {
-                let writes = placed(workload.spec.state_scope, &request.key, writes);
-                let changes = Changes { writes, ..Changes::default() };
-                write(&self.context, job, opened, changes, (version, head)).await
+                let writes = scope_writes(workload.spec.state_scope, &request.key, writes);
+                let changes = CallChanges { writes, ..CallChanges::default() };
+                write(&self.context, call, handle, changes, (version, head)).await
             }
-            _ => Ok(Wrote::Nothing),
+            _ => Ok(LogEffect::Unchanged),
         };
-        let written = self.unless_deleted(job, written);
-        self.ended(workload, written, answer, (epoch, version), opened.state.last())
+        let written = self.check_not_deleted(call, written);
+        self.complete(workload, written, answer, (epoch, version), handle.state.last())
     }
 }
 
-impl Streaming {
+impl StreamingGuest {
     async fn run(
         mut self,
         request: Request,
-        streams: Streams,
+        streams: BodyStreams,
         until: Instant,
         view: Arc<dyn StateView>,
-        head: oneshot::Sender<CallEnd>,
+        head: oneshot::Sender<CallOutput>,
     ) {
-        let (told, heard) = oneshot::channel::<CallEnd>();
-        let mut begun = false;
-        let pass_on = async {
-            if let Ok(end) = heard.await {
-                begun = end.result.as_ref().is_ok_and(|head| head.status < HTTP_ERRORS_FROM);
+        let (head_sender, head_receiver) = oneshot::channel::<CallOutput>();
+        let mut has_started = false;
+        let forward_head = async {
+            if let Ok(end) = head_receiver.await {
+                has_started = end.result.as_ref().is_ok_and(|head| head.status < HTTP_ERRORS_FROM);
                 let _ = head.send(end);
             }
         };
-        let stream = Box::pin(self.warm.instance.stream(request, streams, until, view, told));
-        let (ended, ()) = tokio::join!(stream, pass_on);
-        let Streaming { warm, records, mut failed, counts } = self;
-        let last_words = warm.instance.last_words();
+        let stream = Box::pin(self.warm.instance.stream(request, streams, until, view, head_sender));
+        let (result, ()) = tokio::join!(stream, forward_head);
+        let StreamingGuest { warm, records, mut report, counts } = self;
+        let last_output = warm.instance.error_tail();
         drop(warm);
-        let error = match &ended {
+        let error = match &result {
             Ok(()) => return,
-            // Before the head its caller hears of it.
-            Err(Broken::Call(error)) if begun => {
-                failed.reason = error.to_string();
+            // A failure before the response head is reported to the caller instead.
+            Err(ResponseStreamError::Call(error)) if has_started => {
+                report.reason = error.to_string();
                 Some(error)
             }
-            Err(broken @ Broken::GuestIdle(_)) if begun => {
-                failed.reason = broken.to_string();
+            Err(broken @ ResponseStreamError::GuestIdle(_)) if has_started => {
+                report.reason = broken.to_string();
                 None
             }
             Err(broken) => {
-                return tracing::debug!(failed.workload, %failed.shard, %broken, "streamed response aborted");
+                return tracing::debug!(failed.workload = report.workload, failed.shard = %report.shard, %broken, "streamed response aborted");
             }
         };
-        if let Some(Err(problem)) = error.map(|error| outcome::sort(Err(error.clone()))) {
-            problem.code.name().clone_into(&mut failed.what.outcome);
+        if let Some(Err(problem)) = error.map(|error| outcome::classify(Err(error.clone()))) {
+            problem.code.name().clone_into(&mut report.failure.outcome);
         }
-        records.failures.note(&Failed { evidence: evidence(&last_words, error), ..failed });
-        counts.inspect(|counts| counts.broken_off());
+        records
+            .failures
+            .record(&FailureReport { diagnostics: format_diagnostics(&last_output, error), ..report });
+        counts.inspect(|counts| counts.record_aborted_response());
     }
 }

@@ -1,4 +1,4 @@
-//! Gives changes their place in the log, unless the workload's keys are looked for elsewhere by then.
+//! Appends a call's changes to the log, unless the workload's keys have moved in the meantime.
 
 use std::sync::Arc;
 
@@ -8,98 +8,106 @@ use shardloom_control::operations::SetMovable;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use tokio::time::timeout_at;
 
-use super::question_lock::Alone;
-use super::{Job, Opened, TaskContext, Wrote, is_deleted};
-use crate::access::{Act, Identity, allow};
-use crate::cluster::state::NotWritten;
+use super::query_lock::ExclusiveGuard;
+use super::{LogEffect, QueuedCall, StateHandle, TaskContext, is_deleted};
+use crate::access::{ClusterAction, Identity, check_access};
+use crate::cluster::state::ShardWriteError;
 use crate::view::{View, Workload};
 
-/// Whether nobody would look here for what the call writes: its workload is gone, with its state or without,
-/// or has its keys elsewhere.
-fn is_misplaced(job: &Job, view: &View) -> bool {
-    let stays = |now: &Arc<Workload>| now.spec.placement().agrees_with(job.workload.spec.placement());
-    !view.workloads.get(&job.workload.name).is_some_and(stays) || is_deleted(job, view)
+/// Returns whether the call's writes would be unreachable here, because its workload was undeployed (with or
+/// without its state) or now maps keys differently.
+fn is_misplaced(call: &QueuedCall, view: &View) -> bool {
+    let stays = |now: &Arc<Workload>| now.spec.placement().is_compatible_with(call.workload.spec.placement());
+    !view.workloads.get(&call.workload.name).is_some_and(stays) || is_deleted(call, view)
 }
 
-/// Whether the call may write by this view.
-fn may_write(job: &Job, view: &View) -> bool {
-    !is_misplaced(job, view) && !view.movable.contains(&job.workload.name)
+/// Returns whether the call may write, according to `view`.
+fn may_write(call: &QueuedCall, view: &View) -> bool {
+    !is_misplaced(call, view) && !view.movable.contains(&call.workload.name)
 }
 
-/// When a batch may be logged.
+/// The ordering constraint for logging a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
-    /// While no question of its object runs (rule 39).
-    BetweenQuestions,
-    /// At any time: no question reads its rows, or whoever writes it has seen to that.
+pub(super) enum WriteOrder {
+    /// Only while no query of its object is running (rule 39).
+    BetweenQueries,
+    /// At any time, because no query reads its rows or the writer already holds the lock.
     Any,
 }
 
-/// Waits until no question of the call's object runs.
-pub(super) async fn alone(context: &TaskContext, job: &Job, opened: &Opened) -> Alone {
-    // Boxed, since every call would carry the room for it.
-    Box::pin(context.objects.of(&job.workload, opened.shard, job.key()).alone()).await
+/// Waits until no query of the call's object is running.
+pub(super) async fn exclude_queries(
+    context: &TaskContext,
+    call: &QueuedCall,
+    handle: &StateHandle,
+) -> ExclusiveGuard {
+    // Boxed to keep the future of every call small.
+    Box::pin(context.object_locks.get(&call.workload, handle.shard, call.key()).lock_exclusive()).await
 }
 
-/// Gives the changes their place in the log; without a reply they are no part of the call.
+/// Appends the changes to the log. Without a `reply`, the batch is not attributed to the call.
 pub(super) async fn submit(
-    (context, job, opened): (&TaskContext, &Job, &Opened),
+    (context, call, handle): (&TaskContext, &QueuedCall, &StateHandle),
     changes: Vec<Change>,
     reply: Option<Bytes>,
-    order: Order,
-) -> Result<Wrote, NotWritten> {
-    let workload = opened.namespace.to_string();
-    let request = if reply.is_some() { job.id } else { 0 };
-    let growth = opened.view.growth_of_feeds(&changes)?;
+    order: WriteOrder,
+) -> Result<LogEffect, ShardWriteError> {
+    let workload = handle.namespace.to_string();
+    let request = if reply.is_some() { call.id } else { 0 };
+    let growth = handle.view.feed_growth(&changes)?;
     let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
-    let (changed, mut waited) = (context.cluster.changed(), None);
+    let (changed, mut exclusive) = (context.cluster.changed(), None);
     loop {
-        // Before the view: what is looked at is as new as that, or newer.
-        let seen = *changed.borrow();
+        // Read the change count first, so that the view is at least as new.
+        let change_count = *changed.borrow();
         let view = context.cluster.view();
-        if is_deleted(job, &view) {
-            return Err(NotWritten::Deleted);
+        if is_deleted(call, &view) {
+            return Err(ShardWriteError::Deleted);
         }
-        if is_misplaced(job, &view) {
-            return Err(NotWritten::NotServed);
+        if is_misplaced(call, &view) {
+            return Err(ShardWriteError::NotServed);
         }
-        if view.movable.contains(&job.workload.name) {
-            keep_keys(context, job).await?;
+        if view.movable.contains(&call.workload.name) {
+            pin_keys(context, call).await?;
             continue;
         }
-        // Looked at again at the moment when the write begins to count, if anything has changed: a deploy
-        // that asks this node whether the name has state either hears of the write, or is seen here.
-        let is_placed = || *changed.borrow() == seen || may_write(job, &context.cluster.view());
-        // A question that is taken in hand after this look reads behind the batch.
-        let must_wait =
-            || order == Order::BetweenQuestions && waited.is_none() && context.objects.are_asked();
-        let written = opened.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
+        // If anything has changed, check again at the moment the write becomes visible. A deploy that asks
+        // this node whether the workload has state then either sees the write, or is seen here.
+        let is_placed = || *changed.borrow() == change_count || may_write(call, &context.cluster.view());
+        // A query that is registered after this check reads after the batch.
+        let must_wait = || {
+            order == WriteOrder::BetweenQueries && exclusive.is_none() && context.object_locks.has_queries()
+        };
+        let written = handle.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
         match written {
-            Err(NotWritten::Overtaken) if must_wait() => waited = Some(alone(context, job, opened).await),
-            Err(NotWritten::Overtaken) => {}
+            Err(ShardWriteError::Conflict) if must_wait() => {
+                exclusive = Some(exclude_queries(context, call, handle).await)
+            }
+            Err(ShardWriteError::Conflict) => {}
             written => {
                 written?;
-                opened.view.note_unmetered(growth);
-                context.agenda.follow(opened.shard, &job.workload.name, &batch.changes);
-                context.undelivered.follow(opened.shard, &job.workload.name, &batch.changes);
-                return Ok(Wrote::Something);
+                handle.view.add_unmetered(growth);
+                context.timer_queue.observe_changes(handle.shard, &call.workload.name, &batch.changes);
+                context.deliveries.observe_changes(handle.shard, &call.workload.name, &batch.changes);
+                return Ok(LogEffect::Appended);
             }
         }
     }
 }
 
-/// Has the name's keys stay where they are: the deploy that was about to move them finds that out.
-async fn keep_keys(context: &TaskContext, job: &Job) -> Result<(), NotWritten> {
-    let until = job.deadline.into();
-    let keep = ControlCommand::SetMovable(SetMovable { name: job.workload.name.clone(), movable: false });
+/// Pins the workload's keys to their shards. The deploy that was about to move them detects this.
+async fn pin_keys(context: &TaskContext, call: &QueuedCall) -> Result<(), ShardWriteError> {
+    let until = call.deadline.into();
+    let command = ControlCommand::SetMovable(SetMovable { name: call.workload.name.clone(), movable: false });
     let view = context.cluster.view();
-    let by = allow(&Identity::Node(context.node), Act::HoldKeys, &view.access).expect("it is for nodes");
-    match timeout_at(until, context.cluster.write(&by, keep)).await {
+    let authorized = check_access(&Identity::Node(context.node), ClusterAction::PinKeys, &view.access)
+        .expect("it is for nodes");
+    match timeout_at(until, context.cluster.write(&authorized, command)).await {
         Ok(Ok(written)) => {
             context.cluster.view_when(|view| view.applied >= written.index, until).await;
             Ok(())
         }
-        // Nothing has run then: its caller tries again for as long as there is time.
-        Ok(Err(_)) | Err(_) => Err(NotWritten::NotServed),
+        // The call counts as not run, so the router retries it until its deadline.
+        Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
     }
 }

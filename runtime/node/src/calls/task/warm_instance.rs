@@ -1,13 +1,13 @@
-//! The guest that runs a task's calls: one instance, made anew where the epoch or the version is another. A
-//! shard's task keeps it, that of an object borrows one for each call.
+//! The instance that runs a task's calls. It is recreated when the epoch or the version changes. A
+//! shard-scope task keeps its instance, and an object's task borrows one for each call.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::gauge::Gauge;
 use shardloom_host::{
-    CallEnd, CallError, Clock, HandlerInstance, HttpTarget, Place, Purpose, RecipientError, Recipients,
-    Request, Setting, SharedLog, SpanSink, StateView, TimeoutKind, Write,
+    CallError, CallOutput, Clock, HandlerInstance, HttpTarget, InstanceContext, InstanceInfo, InvocationKind,
+    RecipientError, Recipients, Request, SharedLog, SpanSink, StateView, TimeoutKind, Write,
 };
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::trailers;
@@ -15,156 +15,168 @@ use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, Position};
 
 use super::request_gate::RequestGate;
-use super::{Job, Opened, Seen, ShardTask, outcome};
-use crate::access::AllowedRun;
-use crate::calls::other_objects::WayOut;
+use super::{ObservedState, QueuedCall, ShardTask, StateHandle, outcome};
+use crate::access::AuthorizedRun;
+use crate::calls::other_objects::GuestEgress;
 use crate::guests;
 use crate::guests::outgoing::GrantedHosts;
 use crate::problem::{Code, Problem};
-use crate::view::{Edition, Workload};
+use crate::view::{Workload, WorkloadRevision};
 
-/// An instance that is kept for the next call.
+/// An instance that is retained for the next call.
 #[derive(Debug)]
-pub struct Warm {
+pub struct WarmInstance {
     pub(super) instance: HandlerInstance,
     pub(super) epoch: Epoch,
-    pub(super) edition: Edition,
+    pub(super) edition: WorkloadRevision,
     /// Set if the workload may send HTTP requests.
     requests: Option<Arc<RequestGate>>,
-    /// With more memory than that it is let go of after a call.
+    /// An instance that uses more memory than this is dropped after the call.
     memory_bytes_max: u64,
-    _counted: Counted,
+    _gauge_guard: InstanceGaugeGuard,
 }
 
-/// Has an instance counted for as long as there is one.
+/// Counts an instance in a gauge until drop.
 #[derive(Debug)]
-struct Counted(Gauge);
+struct InstanceGaugeGuard(Gauge);
 
-impl Counted {
-    fn one_more(instances: &Gauge) -> Counted {
+impl InstanceGaugeGuard {
+    fn new(instances: &Gauge) -> InstanceGaugeGuard {
         instances.inc();
-        Counted(instances.clone())
+        InstanceGaugeGuard(instances.clone())
     }
 }
 
-impl Drop for Counted {
+impl Drop for InstanceGaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
 }
 
-impl Warm {
+impl WarmInstance {
     /// Runs one call.
     pub(super) async fn call(
         self,
         request: Request,
         until: Instant,
         state: Arc<dyn StateView>,
-    ) -> (Warm, CallEnd) {
-        let Warm { instance, epoch, edition, requests, memory_bytes_max, _counted } = self;
+    ) -> (WarmInstance, CallOutput) {
+        let WarmInstance { instance, epoch, edition, requests, memory_bytes_max, _gauge_guard: _counted } =
+            self;
         let (instance, end) = instance.call_owned(request, until, state).await;
-        (Warm { instance, epoch, edition, requests, memory_bytes_max, _counted }, end)
+        (WarmInstance { instance, epoch, edition, requests, memory_bytes_max, _gauge_guard: _counted }, end)
     }
 
     /// Holds the next call's HTTP requests until the writes that it can read are committed.
-    pub(super) fn gate_requests(&self, opened: &Opened) {
+    pub(super) fn gate_requests(&self, handle: &StateHandle) {
         if let Some(requests) = &self.requests {
-            requests.close_until(opened.state.committed(), opened.state.last());
+            requests.close_until(handle.state.committed(), handle.state.last());
         }
     }
 
-    /// Languages that collect garbage rarely give memory back. An instance that has taken most of what it may
-    /// is let go of between two calls: else one of the next would meet the limit in its midst, and fail for
-    /// what others have left.
-    pub(super) fn is_worn(&self) -> bool {
+    /// Returns whether the instance has used most of its memory limit, and should be dropped between calls.
+    /// Garbage-collected languages rarely release memory, so a later call would otherwise hit the limit and
+    /// fail because of what earlier calls left behind.
+    pub(super) fn needs_recycling(&self) -> bool {
         self.instance.memory_bytes() > self.memory_bytes_max
     }
 }
 
-/// How long before its caller gives up a call is ended that is under way. Of a short time it is a tenth.
-const ANSWER_TIME: Duration = Duration::from_millis(100);
+/// How long before the caller's deadline a running call is aborted, but at most a tenth of the remaining
+/// time.
+const REPLY_MARGIN: Duration = Duration::from_millis(100);
 
-/// How long a call may wait, for a thread or for other hosts, beyond the time that it may compute.
+/// How long a call may wait for a thread or for remote hosts, in addition to its compute time.
 const CALL_WAITS_MAX: Duration = Duration::from_secs(59);
 
-/// How long a question may take: the writes of its object wait for it.
-pub const QUESTION_MAX: Duration = Duration::from_secs(10);
+/// The time limit of a query, which blocks its object's writes while it runs.
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest that one call may hold its shard. The caller's own deadline does not count here: a hurried
-/// caller would throw the guest's memory away for all others.
-pub fn holds_shard_max(workload: &Workload) -> Duration {
+/// Returns the longest time that one call may occupy its shard. The caller's deadline is ignored here,
+/// because an impatient caller would otherwise discard the guest's memory for everyone.
+pub fn call_duration_max(workload: &Workload) -> Duration {
     Duration::from_millis(guests::limits(&workload.spec.limits).deadline_ms.into()) + CALL_WAITS_MAX
 }
 
-/// What a guest has answered, or why it has not.
-pub(super) type Answered = Result<Result<GuestReply, GuestFailure>, Problem>;
+/// A guest's reply or failure, or the error that prevented one.
+pub(super) type GuestResult = Result<Result<GuestReply, GuestFailure>, Problem>;
 
-/// A guest that has run.
-pub(super) struct Ran {
-    pub(super) warm: Warm,
-    pub(super) answer: Answered,
-    /// What it has changed.
+/// The result of running a guest.
+pub(super) struct GuestRun {
+    pub(super) warm: WarmInstance,
+    pub(super) answer: GuestResult,
     pub(super) writes: Vec<Write>,
 }
 
 impl ShardTask {
-    /// Has an instance carry out a request. None if the epoch ends first: the guest is ended with it, since
-    /// it could write nothing, and its caller is better off at the next owner.
-    pub(super) async fn carry_out(
+    /// Runs a request on an instance. Returns `None` if the epoch ends first. The guest is then stopped,
+    /// because it could not write, and its caller is better served by the next owner.
+    pub(super) async fn invoke(
         &mut self,
-        (job, workload, opened): (&Job, &AllowedRun, &Opened),
-        warm: Warm,
+        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        warm: WarmInstance,
         request: Request,
         view: Arc<dyn StateView>,
-    ) -> Option<Ran> {
+    ) -> Option<GuestRun> {
         let started = Instant::now();
-        let mut until = started + holds_shard_max(workload);
-        let in_time = job.deadline - ANSWER_TIME.min((job.deadline - started) / 10);
-        if job.reading.is_some() && !workload.spec.read_only.contains(&request.method) {
-            until = until.min(started + QUESTION_MAX);
+        let mut until = started + call_duration_max(workload);
+        let caller_deadline = call.deadline - REPLY_MARGIN.min((call.deadline - started) / 10);
+        if call.query.is_some() && !workload.spec.read_only.contains(&request.method) {
+            until = until.min(started + QUERY_TIMEOUT);
         }
-        // Nobody else has a use for the instance, and the caller hears what has become of its writes.
-        let is_callers = !workload.keeps_instances() && in_time < until;
-        if is_callers {
-            until = in_time;
+        // A single-use instance can stop at the caller's deadline, so the caller learns the outcome of its
+        // writes.
+        let uses_caller_deadline = !workload.reuses_instances() && caller_deadline < until;
+        if uses_caller_deadline {
+            until = caller_deadline;
         }
-        let is_web = request.http.is_some();
-        warm.gate_requests(opened);
-        let ended = tokio::select! {
+        let is_http = request.http.is_some();
+        warm.gate_requests(handle);
+        let finished = tokio::select! {
             biased;
-            ended = warm.call(request, until, view) => Some(ended),
-            () = opened.ended() => None,
+            finished = warm.call(request, until, view) => Some(finished),
+            () = handle.epoch_ended() => None,
         };
-        self.load.ran(started.elapsed());
-        let (warm, CallEnd { result, writes }) = ended?;
-        let is_late = is_callers && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
-        let answer = self.told(workload, result, || warm.instance.last_words());
-        let answer = if is_late { answer.map_err(outcome::by_callers_deadline) } else { answer };
-        Some(Ran { warm, answer: if is_web { outcome::of_web(answer) } else { answer }, writes })
+        self.load.record_call(started.elapsed());
+        let (warm, CallOutput { result, writes }) = finished?;
+        let is_late =
+            uses_caller_deadline && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
+        let answer = self.classify_result(workload, result, || warm.instance.error_tail());
+        let answer = if is_late { answer.map_err(outcome::to_deadline_exceeded) } else { answer };
+        Some(GuestRun {
+            warm,
+            answer: if is_http { outcome::explain_http_timeout(answer) } else { answer },
+            writes,
+        })
     }
 
-    /// Keeps the instance of a call for the next one, if it is fit for that.
-    pub(super) fn keep(&mut self, workload: &Workload, warm: Warm, is_written: bool) {
-        let fares_well = is_written && !warm.instance.is_dead() && workload.keeps_instances();
-        let worn = fares_well && warm.is_worn();
-        if worn {
+    /// Retains a call's instance for the next call, if it is reusable.
+    pub(super) fn retain_instance(&mut self, workload: &Workload, warm: WarmInstance, is_written: bool) {
+        let is_reusable = is_written && !warm.instance.is_dead() && workload.reuses_instances();
+        let needs_recycling = is_reusable && warm.needs_recycling();
+        if needs_recycling {
             self.context.metrics.instances_recycled.inc();
         }
-        // Else what the guest remembers may rest on writes that are not there, or is not for the next caller.
-        self.warm = Some(warm).filter(|_| fares_well && !worn);
+        // Otherwise the guest's memory may depend on discarded writes, or must not be exposed to the next
+        // caller.
+        self.warm = Some(warm).filter(|_| is_reusable && !needs_recycling);
     }
 
-    /// Takes an instance of this epoch and edition, or makes one where there is none.
-    pub(super) async fn warm_up(&mut self, workload: &AllowedRun, opened: &Opened) -> Result<Warm, Problem> {
+    /// Takes an instance of this epoch and edition, or creates one.
+    pub(super) async fn acquire_instance(
+        &mut self,
+        workload: &AuthorizedRun,
+        handle: &StateHandle,
+    ) -> Result<WarmInstance, Problem> {
         if !workload.secrets.by_name.is_empty() {
-            self.context.guests.secrets().have(&workload.name, &workload.secrets).await?;
+            self.context.guests.secrets().ensure_keys(&workload.name, &workload.secrets).await?;
         }
-        let known = match workload.spec.state_scope {
+        let cached = match workload.spec.state_scope {
             StateScope::Shard => self.warm.take(),
-            StateScope::Object => self.borrow(workload, opened),
+            StateScope::Object => self.borrow_instance(workload, handle),
         };
-        let fits = |warm: &Warm| warm.epoch == opened.epoch && warm.edition == workload.edition();
-        if let Some(warm) = known.filter(fits) {
+        let fits = |warm: &WarmInstance| warm.epoch == handle.epoch && warm.edition == workload.revision();
+        if let Some(warm) = cached.filter(fits) {
             return Ok(warm);
         }
         let handler = self.context.guests.handler(&workload.spec.component).await.map_err(|error| {
@@ -172,37 +184,37 @@ impl ShardTask {
                 .executed(Executed::No)
         })?;
         let limits = guests::limits(&workload.spec.limits);
-        let mut setting = self.setting(workload, opened);
+        let mut setting = self.setting(workload, handle);
         let requests = setting.outgoing.take().map(RequestGate::new);
         setting.outgoing = requests.clone().map(|gate| gate as _);
         let instance = Box::pin(HandlerInstance::instantiate(&handler, &limits, setting))
             .await
             .map_err(|error| outcome::instantiate_problem(&error))?;
         let metrics = &self.context.metrics;
-        metrics.instances_made.inc();
-        let begun_with = instance.memory_bytes();
-        let room = limits.memory_bytes.saturating_sub(begun_with);
-        let memory_bytes_max = begun_with + room / 4 * 3;
-        let (epoch, edition, _counted) =
-            (opened.epoch, workload.edition(), Counted::one_more(&metrics.instances));
-        Ok(Warm { instance, epoch, edition, requests, memory_bytes_max, _counted })
+        metrics.instances_created.inc();
+        let initial_bytes = instance.memory_bytes();
+        let headroom = limits.memory_bytes.saturating_sub(initial_bytes);
+        let memory_bytes_max = initial_bytes + headroom / 4 * 3;
+        let (epoch, edition, _gauge_guard) =
+            (handle.epoch, workload.revision(), InstanceGaugeGuard::new(&metrics.instances));
+        Ok(WarmInstance { instance, epoch, edition, requests, memory_bytes_max, _gauge_guard })
     }
 
-    /// The time that guests read, and by which their timers are due.
+    /// Returns the clock that guests read, which also determines when their timers are due.
     fn clock(&self) -> Clock {
         let (time, own) = (Arc::clone(&self.context.time), Clock::default());
-        // Calls wait until it is known: the machine's own is for clusters whose members are not all of this
-        // build.
-        Clock::new(move || time.for_guests().unwrap_or_else(|| own.since_1970()))
+        // Calls wait until the cluster time is known. The local clock is the fallback for clusters in which
+        // some members run another build.
+        Clock::new(move || time.for_guests().unwrap_or_else(|| own.unix_time()))
     }
 
-    /// Where the spans of guests go.
+    /// Returns the sink for guests' spans.
     fn spans(&self) -> SpanSink {
         let records = Arc::clone(&self.context.records);
-        SpanSink::new(move |span| records.traces.guest(span))
+        SpanSink::new(move |span| records.traces.record_guest_span(span))
     }
 
-    /// Whom guests of this version may send messages to.
+    /// Returns the check for which workloads this version may send messages to.
     fn recipients(&self, workload: &Workload) -> Recipients {
         let cluster = Arc::clone(&self.context.cluster);
         let (name, grants) = (workload.name.clone(), workload.spec.grants.clone());
@@ -221,57 +233,64 @@ impl ShardTask {
         })
     }
 
-    /// What instances of this version are made for on the shard.
-    fn setting(&self, workload: &Workload, opened: &Opened) -> Setting {
+    /// Returns the instance settings for this version on this shard.
+    fn setting(&self, workload: &Workload, handle: &StateHandle) -> InstanceContext {
         let (spec, context, guests) = (&workload.spec, &self.context, &self.context.guests);
-        opened.setting(workload.edition(), || Setting {
-            place: Place {
+        handle.setting(workload.revision(), || InstanceContext {
+            info: InstanceInfo {
                 shard: self.shard,
                 shard_count: context.shard_count,
-                epoch: opened.epoch,
+                epoch: handle.epoch,
                 node: context.node,
                 workload: Arc::from(workload.name.as_str()),
                 version: workload.version,
             },
-            config: Arc::new(guests.secrets().over(spec.config.clone(), (&workload.name, &workload.secrets))),
+            config: Arc::new(
+                guests.secrets().overlay(spec.config.clone(), (&workload.name, &workload.secrets)),
+            ),
             log: SharedLog::new(
                 guests.lines().sink(&workload.name, self.shard),
                 &guests::limits(&spec.limits),
             ),
-            outgoing: GrantedHosts::of(&workload.name, &spec.grants, &context.cluster, guests.outgoing()),
+            outgoing: GrantedHosts::from_grants(
+                &workload.name,
+                &spec.grants,
+                &context.cluster,
+                guests.outgoing(),
+            ),
             clock: self.clock(),
             recipients: self.recipients(workload),
-            others: Some(Arc::new(WayOut {
+            gateway: Some(Arc::new(GuestEgress {
                 cluster: Arc::clone(&context.cluster),
-                asks: Arc::clone(&context.asks),
-                audience: Arc::clone(&context.audience),
+                queries: Arc::clone(&context.queries),
+                subscriptions: Arc::clone(&context.subscriptions),
                 grants: spec.grants.to_vec(),
             })),
             spans: self.spans(),
         })
     }
 
-    /// An instance that has run for other objects, on any shard.
-    fn borrow(&self, workload: &Workload, opened: &Opened) -> Option<Warm> {
-        let at = (self.shard, opened.epoch);
-        let mut warm = self.context.instances.take(&workload.name, workload.edition(), at)?;
-        let setting = self.setting(workload, opened);
-        warm.instance.turn_to(setting.place, setting.log);
-        warm.epoch = opened.epoch;
+    /// Borrows a pooled instance, which may have run for other objects on any shard.
+    fn borrow_instance(&self, workload: &Workload, handle: &StateHandle) -> Option<WarmInstance> {
+        let at = (self.shard, handle.epoch);
+        let mut warm = self.context.instances.take(&workload.name, workload.revision(), at)?;
+        let setting = self.setting(workload, handle);
+        warm.instance.reassign(setting.info, setting.log);
+        warm.epoch = handle.epoch;
         Some(warm)
     }
 
-    /// Leaves the instance to whichever object is called next; the last call has seen the shard's log up to
-    /// there.
-    pub(super) fn give_back(&mut self, workload: &Workload, opened: &Opened, upto: Position) {
+    /// Returns the instance to the pool. Its last call saw the shard's log up to `upto`.
+    pub(super) fn return_instance(&mut self, workload: &Workload, handle: &StateHandle, upto: Position) {
         let Some(warm) = self.warm.take() else { return };
-        let seen = Seen { at: (self.shard, opened.epoch), upto, committed: opened.state.committed() };
-        self.context.instances.keep(&workload.name, warm.edition, warm, seen);
+        let observed =
+            ObservedState { at: (self.shard, handle.epoch), upto, committed: handle.state.committed() };
+        self.context.instances.put(&workload.name, warm.edition, warm, observed);
     }
 }
 
-/// The request as the host takes it.
-pub(super) fn to_host(request: &GuestRequest) -> Request {
+/// Converts a request to the host's type.
+pub(super) fn to_host_request(request: &GuestRequest) -> Request {
     let mut headers = request.headers.clone();
     let trailers = trailers::split(&mut headers);
     Request {
@@ -285,7 +304,7 @@ pub(super) fn to_host(request: &GuestRequest) -> Request {
             authority: target.authority.clone(),
             path_and_query: target.path_and_query.clone(),
         }),
-        // Anybody may send a preflight.
-        purpose: if request.is_preflight() { Purpose::Question } else { Purpose::Call },
+        // Anyone may send a preflight request.
+        purpose: if request.is_preflight() { InvocationKind::ClientQuery } else { InvocationKind::Call },
     }
 }

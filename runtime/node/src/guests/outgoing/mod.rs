@@ -1,11 +1,11 @@
-//! Requests that guests send: to the hosts that a grant names, and never to this machine, its links, or the
-//! cluster. For development a node can allow loopback.
+//! Outgoing HTTP requests from guests. They may only go to granted hosts, and never to this machine,
+//! link-local addresses or the cluster. A node can allow loopback for development.
 //!
-//! A name is looked up once, and the connection goes to an address of that answer that was checked: whoever
-//! answers for the name cannot change it in between. A guest follows redirects itself, so each is a request
-//! of its own and is checked as such.
+//! A hostname is resolved once, and the connection goes to a checked address from that result, which prevents
+//! DNS rebinding. Guests follow redirects themselves, so each redirect is a separate request and is checked
+//! again.
 
-mod own_addresses;
+mod cluster_addresses;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -22,196 +22,213 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use shardloom_host::{Outgoing, OutgoingBody, OutgoingError, Patience, Sent};
-use shardloom_protocol::grant::{Grant, bare};
-use shardloom_transport::outside::{OutsideError, Trust};
+use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts};
+use shardloom_protocol::grant::{Grant, strip_host};
+use shardloom_transport::outbound::{OutboundTlsError, TrustStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use self::own_addresses::OwnAddresses;
+use self::cluster_addresses::ClusterAddresses;
 use crate::cluster::ClusterClient;
 
-/// How long a connection may take, names looked up and TLS included, where the guest says nothing.
+/// Default connect timeout, including DNS resolution and the TLS handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
-/// Connections of all guests of a node at once: each takes a descriptor, of which the node's own files and
-/// clients need some.
+/// Maximum number of connections for all guests on a node. Each uses a file descriptor, which the node's own
+/// files and clients also need.
 const CONNECTIONS_MAX: usize = 256;
-/// And of the guests of one workload: a host that answers it slowly must not keep the others from theirs.
-const CONNECTIONS_OF_ONE_MAX: usize = 64;
-/// Look-ups of names at once: each takes a thread until the resolver answers, whoever waits for it.
-const LOOK_UPS_MAX: usize = 16;
-/// And for the guests of one workload: a name whose servers are silent must not keep the others from theirs.
-const LOOK_UPS_OF_ONE_MAX: usize = 4;
-/// How long a response's head may take, where the guest says nothing.
+/// Maximum number of connections per workload, so that one slow host cannot starve other workloads.
+const WORKLOAD_CONNECTIONS_MAX: usize = 64;
+/// Maximum number of concurrent DNS lookups. Each occupies a thread until the resolver responds, even if its
+/// caller has stopped waiting.
+const LOOKUPS_MAX: usize = 16;
+/// Maximum number of concurrent DNS lookups per workload, so that one unresponsive name server cannot starve
+/// other workloads.
+const WORKLOAD_LOOKUPS_MAX: usize = 4;
+/// Default timeout for the response head.
 const FIRST_BYTE_MAX: Duration = Duration::from_secs(30);
-/// How long each part of its body may take, where the guest says nothing.
+/// Default timeout between frames of the response body.
 const BETWEEN_BYTES_MAX: Duration = Duration::from_secs(30);
 
-/// How much all guests of a node may send at once.
+/// Concurrency limits on the outgoing requests of all guests on a node.
 #[derive(Debug)]
-pub struct OutgoingRoom {
+pub struct OutgoingLimiter {
     connections: Arc<Semaphore>,
-    /// The part of each workload that has guests here.
-    parts: Mutex<HashMap<String, Arc<Part>>>,
-    look_ups: Arc<Semaphore>,
-    own: OwnAddresses,
+    /// The quota of each workload that has guests on this node.
+    quotas: Mutex<HashMap<String, Arc<WorkloadQuota>>>,
+    lookups: Arc<Semaphore>,
+    cluster_addresses: ClusterAddresses,
     allows_loopback: AtomicBool,
 }
 
-/// What the guests of one workload may have of it.
+/// One workload's share of the limits.
 #[derive(Debug)]
-struct Part {
+struct WorkloadQuota {
     connections: Arc<Semaphore>,
-    look_ups: Arc<Semaphore>,
+    lookups: Arc<Semaphore>,
 }
 
-impl Default for Part {
-    fn default() -> Part {
-        let places = |most| Arc::new(Semaphore::new(most));
-        Part { connections: places(CONNECTIONS_OF_ONE_MAX), look_ups: places(LOOK_UPS_OF_ONE_MAX) }
+impl Default for WorkloadQuota {
+    fn default() -> WorkloadQuota {
+        let semaphore = |limit| Arc::new(Semaphore::new(limit));
+        WorkloadQuota {
+            connections: semaphore(WORKLOAD_CONNECTIONS_MAX),
+            lookups: semaphore(WORKLOAD_LOOKUPS_MAX),
+        }
     }
 }
 
-impl OutgoingRoom {
-    /// Says whether grants may lead to loopback addresses.
+impl OutgoingLimiter {
+    /// Sets whether grants may reach loopback addresses.
     pub fn allow_loopback(&self, is_allowed: bool) {
         self.allows_loopback.store(is_allowed, Ordering::Relaxed);
     }
 
-    /// The part of one workload.
-    fn part(&self, workload: &str) -> Arc<Part> {
-        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
-        // What nobody uses has one owner left: this map.
-        parts.retain(|_, part| Arc::strong_count(part) > 1);
-        Arc::clone(parts.entry(workload.to_owned()).or_default())
+    fn quota(&self, workload: &str) -> Arc<WorkloadQuota> {
+        let mut quotas = self.quotas.lock().unwrap_or_else(PoisonError::into_inner);
+        // An unused quota is only referenced by this map.
+        quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
+        Arc::clone(quotas.entry(workload.to_owned()).or_default())
     }
 }
 
-impl Default for OutgoingRoom {
-    fn default() -> OutgoingRoom {
-        OutgoingRoom {
+impl Default for OutgoingLimiter {
+    fn default() -> OutgoingLimiter {
+        OutgoingLimiter {
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            parts: Mutex::default(),
-            look_ups: Arc::new(Semaphore::new(LOOK_UPS_MAX)),
-            own: OwnAddresses::default(),
+            quotas: Mutex::default(),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            cluster_addresses: ClusterAddresses::default(),
             allows_loopback: AtomicBool::new(false),
         }
     }
 }
 
-/// Where the guests of one workload may send requests.
+/// Sends a workload's outgoing requests, restricted to its granted hosts.
 pub struct GrantedHosts {
     grants: Vec<Grant>,
     cluster: Arc<ClusterClient>,
-    room: Arc<OutgoingRoom>,
-    part: Arc<Part>,
+    limiter: Arc<OutgoingLimiter>,
+    quota: Arc<WorkloadQuota>,
 }
 
 impl GrantedHosts {
-    /// What these grants allow a workload; nobody where they allow nothing.
-    pub fn of(
+    /// Returns `None` if the grants allow no HTTP requests.
+    pub fn from_grants(
         workload: &str,
         grants: &[Grant],
         cluster: &Arc<ClusterClient>,
-        room: &Arc<OutgoingRoom>,
-    ) -> Option<Arc<dyn Outgoing>> {
+        limiter: &Arc<OutgoingLimiter>,
+    ) -> Option<Arc<dyn OutgoingHttp>> {
         let is_http = |grant: &&Grant| matches!(grant, Grant::Http { .. });
         let grants: Vec<Grant> = grants.iter().filter(is_http).cloned().collect();
         if grants.is_empty() {
             return None;
         }
-        let (cluster, part) = (Arc::clone(cluster), room.part(workload));
-        Some(Arc::new(GrantedHosts { grants, cluster, room: Arc::clone(room), part }))
+        let (cluster, quota) = (Arc::clone(cluster), limiter.quota(workload));
+        Some(Arc::new(GrantedHosts { grants, cluster, limiter: Arc::clone(limiter), quota }))
     }
 
-    fn target(&self, request: &http::Request<OutgoingBody>) -> Result<Target, OutgoingError> {
+    fn target(&self, request: &http::Request<OutgoingBody>) -> Result<GrantedTarget, OutgoingError> {
         let uri = request.uri();
-        let host = uri.host().filter(|host| !host.is_empty()).ok_or(OutgoingError::Address)?;
+        let host = uri.host().filter(|host| !host.is_empty()).ok_or(OutgoingError::InvalidUrl)?;
         let tls = uri.scheme() == Some(&Scheme::HTTPS);
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         if !self.grants.iter().any(|grant| grant.allows_http(host, port)) {
             return Err(OutgoingError::NotGranted(format!("{host}:{port}")));
         }
         let may_be_loopback =
-            self.room.allows_loopback.load(Ordering::Relaxed) && !self.is_clusters_port(port);
-        Ok(Target { host: host.to_owned(), port, tls, may_be_loopback })
+            self.limiter.allows_loopback.load(Ordering::Relaxed) && !self.is_cluster_port(port);
+        Ok(GrantedTarget { host: host.to_owned(), port, tls, may_be_loopback })
     }
 
-    /// Whether a node answers clients or people at this port. The page has the number of the port for peers.
-    fn is_clusters_port(&self, port: u16) -> bool {
-        let (view, end) = (self.cluster.view(), format!(":{port}"));
-        view.members.values().any(|member| member.http.ends_with(&end) || member.peer.ends_with(&end))
+    /// Returns whether any node serves its client or admin address on this port. The dashboard uses the same
+    /// port number as peer traffic.
+    fn is_cluster_port(&self, port: u16) -> bool {
+        let (view, suffix) = (self.cluster.view(), format!(":{port}"));
+        view.members.values().any(|member| member.http.ends_with(&suffix) || member.peer.ends_with(&suffix))
     }
 
-    /// Where the cluster's nodes answer, as they tell each other.
+    /// Returns the hosts that the cluster's nodes advertise to each other.
     fn cluster_hosts(&self) -> BTreeSet<String> {
         let view = self.cluster.view();
         let members = view.members.values();
-        let places = members.flat_map(|member| [&member.http, &member.peer, &member.gossip]);
-        places.filter_map(|place| place.rsplit_once(':')).map(|(host, _)| bare(host).to_owned()).collect()
+        let addresses = members.flat_map(|member| [&member.http, &member.peer, &member.gossip]);
+        addresses
+            .filter_map(|address| address.rsplit_once(':'))
+            .map(|(host, _)| strip_host(host).to_owned())
+            .collect()
     }
 }
 
-/// A checked wish.
-struct Target {
+/// A request's destination, already checked against the grants.
+struct GrantedTarget {
     host: String,
     port: u16,
     tls: bool,
     may_be_loopback: bool,
 }
 
-impl Outgoing for GrantedHosts {
+impl OutgoingHttp for GrantedHosts {
     fn send(
         &self,
         request: http::Request<OutgoingBody>,
-        patience: Patience,
-    ) -> BoxFuture<'static, Result<Sent, OutgoingError>> {
+        timeouts: OutgoingTimeouts,
+    ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
         let target = self.target(&request);
         let cluster = self.cluster_hosts();
-        let (room, part) = (Arc::clone(&self.room), Arc::clone(&self.part));
+        let (limiter, quota) = (Arc::clone(&self.limiter), Arc::clone(&self.quota));
         async move {
             let target = target?;
-            let permit =
-                |of: &Arc<Semaphore>| Arc::clone(of).try_acquire_owned().map_err(|_| OutgoingError::TooMany);
-            let permit = [permit(&part.connections)?, permit(&room.connections)?];
-            let until = Instant::now() + patience.connect.unwrap_or(CONNECT_MAX);
-            let connected = timeout_at(until, connect(&target, &cluster, &room, &part));
+            let permit = |semaphore: &Arc<Semaphore>| {
+                Arc::clone(semaphore).try_acquire_owned().map_err(|_| OutgoingError::TooMany)
+            };
+            let permit = [permit(&quota.connections)?, permit(&limiter.connections)?];
+            let until = Instant::now() + timeouts.connect.unwrap_or(CONNECT_MAX);
+            let connected = timeout_at(until, connect(&target, &cluster, &limiter, &quota));
             let stream = connected.await.map_err(|_| OutgoingError::Timeout)??;
             if !target.tls {
-                return exchange(stream, request, patience, permit).await;
+                return exchange(stream, request, timeouts, permit).await;
             }
-            let unsafe_end = |error: OutsideError| OutgoingError::Tls(error.to_string());
-            let trust = Trust::of_system().map_err(unsafe_end)?;
-            let secured = timeout_at(until, trust.secure(&target.host, stream)).await;
-            let stream = secured.map_err(|_| OutgoingError::Timeout)?.map_err(unsafe_end)?;
-            exchange(stream, request, patience, permit).await
+            let tls_error = |error: OutboundTlsError| OutgoingError::Tls(error.to_string());
+            let trust = TrustStore::system().map_err(tls_error)?;
+            let secured = timeout_at(until, trust.connect(&target.host, stream)).await;
+            let stream = secured.map_err(|_| OutgoingError::Timeout)?.map_err(tls_error)?;
+            exchange(stream, request, timeouts, permit).await
         }
         .boxed()
     }
 }
 
-/// Connects to the first address of the host that answers and that guests may reach.
+/// Connects to the first of the host's addresses that is allowed and reachable.
 async fn connect(
-    target: &Target,
+    target: &GrantedTarget,
     cluster: &BTreeSet<String>,
-    room: &OutgoingRoom,
-    part: &Part,
+    limiter: &OutgoingLimiter,
+    quota: &WorkloadQuota,
 ) -> Result<TcpStream, OutgoingError> {
-    let host = bare(&target.host);
-    let found = look_up(host, target.port, &[&part.look_ups, &room.look_ups]).await?;
-    let own = room.own.of(cluster, &room.look_ups).await;
+    let host = strip_host(&target.host);
+    let found = resolve(host, target.port, &[&quota.lookups, &limiter.lookups]).await?;
+    let cluster_ips = limiter.cluster_addresses.resolve_all(cluster, &limiter.lookups).await;
     let mut last = OutgoingError::Forbidden(host.to_owned());
     for address in found {
         let ip = address.ip().to_canonical();
-        let is_let_in = target.may_be_loopback && ip.is_loopback();
-        if !is_let_in && (is_never_allowed(ip) || own.contains(&ip) || own.contains(&reached(ip))) {
+        let is_allowed_loopback = target.may_be_loopback && ip.is_loopback();
+        if !is_allowed_loopback
+            && (is_never_allowed(ip)
+                || cluster_ips.contains(&ip)
+                || cluster_ips.contains(&effective_address(ip)))
+        {
             continue;
         }
         match TcpStream::connect(address).await {
-            // From here to here: another address of this machine, which the cluster need not have told.
-            Ok(stream) if !is_let_in && stream.local_addr().is_ok_and(|local| local.ip() == address.ip()) => {
+            // The source and destination match, so this is another address of this machine, which the cluster
+            // may not advertise.
+            Ok(stream)
+                if !is_allowed_loopback
+                    && stream.local_addr().is_ok_and(|local| local.ip() == address.ip()) =>
+            {
                 last = OutgoingError::Forbidden(host.to_owned());
             }
             Ok(stream) => return Ok(stream),
@@ -221,20 +238,20 @@ async fn connect(
     Err(last)
 }
 
-/// The addresses of a name, at least one. A look-up that nobody waits for any more keeps its place until the
-/// resolver answers.
-async fn look_up(
+/// Resolves a hostname to at least one address. An abandoned lookup holds its permits until the resolver
+/// responds.
+async fn resolve(
     host: &str,
     port: u16,
-    places: &[&Arc<Semaphore>],
+    semaphores: &[&Arc<Semaphore>],
 ) -> Result<Vec<SocketAddr>, OutgoingError> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    let failed = |error: &dyn std::fmt::Display| OutgoingError::Name(format!("{host}: {error}"));
-    let mut permits = Vec::with_capacity(places.len());
-    for places in places {
-        permits.push(Arc::clone(places).acquire_owned().await.map_err(|error| failed(&error))?);
+    let failed = |error: &dyn std::fmt::Display| OutgoingError::Dns(format!("{host}: {error}"));
+    let mut permits = Vec::with_capacity(semaphores.len());
+    for semaphores in semaphores {
+        permits.push(Arc::clone(semaphores).acquire_owned().await.map_err(|error| failed(&error))?);
     }
     let name = host.to_owned();
     let looked_up = tokio::task::spawn_blocking(move || {
@@ -248,21 +265,21 @@ async fn look_up(
     Ok(found)
 }
 
-/// The address that a connection comes to in the end, where a translator is on the way.
-fn reached(ip: IpAddr) -> IpAddr {
+/// Returns the address that a connection finally reaches if it passes through NAT64.
+fn effective_address(ip: IpAddr) -> IpAddr {
     match ip {
-        IpAddr::V6(v6) => translated(v6).map_or(ip, IpAddr::V4),
+        IpAddr::V6(v6) => nat64_address(v6).map_or(ip, IpAddr::V4),
         IpAddr::V4(_) => ip,
     }
 }
 
-/// Whether an address is this machine's own, or means more than one machine, or is of a link alone.
+/// Returns whether an address is loopback, unspecified, multicast, broadcast or link-local.
 pub fn is_never_allowed(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => is_never_allowed_v4(ip),
         IpAddr::V6(ip) => {
             let [first, ..] = ip.segments();
-            let inner = translated(ip);
+            let inner = nat64_address(ip);
             ip.is_loopback()
                 || ip.is_unspecified()
                 || ip.is_multicast()
@@ -276,8 +293,8 @@ fn is_never_allowed_v4(ip: Ipv4Addr) -> bool {
     ip.is_loopback() || ip.is_link_local() || ip.is_multicast() || ip.is_broadcast() || ip.octets()[0] == 0
 }
 
-/// The IPv4 address that a translator on the way would make of it: 64:ff9b::/96 of RFC 6052.
-fn translated(ip: Ipv6Addr) -> Option<Ipv4Addr> {
+/// Returns the IPv4 address embedded in a NAT64 address (64:ff9b::/96, RFC 6052).
+fn nat64_address(ip: Ipv6Addr) -> Option<Ipv4Addr> {
     match ip.segments() {
         [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
             let [[a, b], [c, d]] = [high.to_be_bytes(), low.to_be_bytes()];
@@ -287,47 +304,48 @@ fn translated(ip: Ipv6Addr) -> Option<Ipv4Addr> {
     }
 }
 
-/// Sends the request over a connection of its own, and gives back the response with what drives the rest.
+/// Sends the request over a dedicated connection. Returns the response and the future that drives the
+/// connection.
 async fn exchange<S>(
     stream: S,
     request: http::Request<OutgoingBody>,
-    patience: Patience,
+    timeouts: OutgoingTimeouts,
     permit: [OwnedSemaphorePermit; 2],
-) -> Result<Sent, OutgoingError>
+) -> Result<OutgoingResponse, OutgoingError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let protocol = |error: hyper::Error| OutgoingError::Protocol(error.to_string());
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(protocol)?;
     let connection = connection.map(drop).boxed();
-    let answered = sender.send_request(origin_form(request)?);
-    let answered = timeout(patience.first_byte.unwrap_or(FIRST_BYTE_MAX), answered).boxed();
-    let (answer, driver) = match select(answered, connection).await {
+    let pending_response = sender.send_request(origin_form(request)?);
+    let pending_response = timeout(timeouts.first_byte.unwrap_or(FIRST_BYTE_MAX), pending_response).boxed();
+    let (answer, driver) = match select(pending_response, connection).await {
         Either::Left((answer, connection)) => (answer, connection),
-        Either::Right(((), answered)) => (answered.await, async {}.boxed()),
+        Either::Right(((), pending_response)) => (pending_response.await, async {}.boxed()),
     };
     let response = answer.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
-    let between = patience.between_bytes.unwrap_or(BETWEEN_BYTES_MAX);
+    let between = timeouts.between_bytes.unwrap_or(BETWEEN_BYTES_MAX);
     let driver = async move {
         let _permit = permit;
         driver.await;
     };
-    Ok((response.map(|body| patient(body, between)), driver.boxed()))
+    Ok((response.map(|body| with_frame_timeout(body, between)), driver.boxed()))
 }
 
-/// The request as it is written to the host itself: with the path alone.
+/// Reduces the request's URI to its path and query, as sent to an origin server.
 fn origin_form(
     mut request: http::Request<OutgoingBody>,
 ) -> Result<http::Request<OutgoingBody>, OutgoingError> {
     let path = request.uri().path_and_query().cloned();
     let path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
     *request.uri_mut() =
-        http::Uri::builder().path_and_query(path).build().map_err(|_| OutgoingError::Address)?;
+        http::Uri::builder().path_and_query(path).build().map_err(|_| OutgoingError::InvalidUrl)?;
     Ok(request)
 }
 
-/// A body each part of which must come in time.
-fn patient(body: Incoming, between: Duration) -> UnsyncBoxBody<Bytes, OutgoingError> {
+/// Applies a timeout to each frame of a body.
+fn with_frame_timeout(body: Incoming, between: Duration) -> UnsyncBoxBody<Bytes, OutgoingError> {
     let parts = stream::unfold(Some(body), move |body| async move {
         let mut body = body?;
         let part: Result<Frame<Bytes>, OutgoingError> = match timeout(between, body.frame()).await {
@@ -346,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_links_and_groups_are_never_allowed_in_whatever_form() {
+    fn forbids_loopback_link_local_and_multicast() {
         for text in [
             "127.0.0.1",
             "127.8.0.1",
@@ -371,16 +389,16 @@ mod tests {
     }
 
     #[test]
-    fn one_workload_leaves_connections_to_the_others() {
-        let room = OutgoingRoom::default();
-        let (part, same) = (room.part("slow"), room.part("slow"));
-        for (own, again, others, most) in [
-            (&part.connections, &same.connections, &room.part("other").connections, CONNECTIONS_MAX),
-            (&part.look_ups, &same.look_ups, &room.part("other").look_ups, LOOK_UPS_MAX),
+    fn one_workload_cannot_exhaust_limits() {
+        let limiter = OutgoingLimiter::default();
+        let (quota, same) = (limiter.quota("slow"), limiter.quota("slow"));
+        for (own, again, others, limit) in [
+            (&quota.connections, &same.connections, &limiter.quota("other").connections, CONNECTIONS_MAX),
+            (&quota.lookups, &same.lookups, &limiter.quota("other").lookups, LOOKUPS_MAX),
         ] {
             let taken: Vec<_> = std::iter::from_fn(|| own.try_acquire().ok()).collect();
             assert!(again.try_acquire().is_err() && others.try_acquire().is_ok());
-            assert!(taken.len() < most / 2);
+            assert!(taken.len() < limit / 2);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One question to each object of a workload: page by page of their keys, and a few at a time.
+//! Sends one query to every object of a workload, paging through the keys and querying a few at a time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,91 +7,106 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
 use shardloom_api::objects::{AskLine, AskQuery};
-use shardloom_host::Unanswered::{Declined, Failed, Invalid, NotDeployed, Refused};
-use shardloom_protocol::live::{ObjectName, Question};
-use shardloom_protocol::objects::ObjectsAsk;
+use shardloom_host::GuestQueryError::{Declined, Failed, Invalid, NotAllowed, NotDeployed};
+use shardloom_protocol::live::{ObjectName, QuerySource};
+use shardloom_protocol::objects::ObjectsRequest;
 use shardloom_sharding::ids::ShardId;
 use tokio::time::{Instant, sleep};
 
-use super::asking::ask;
-use crate::objects::bytes_as_text::escaped;
+use super::queries::query_object;
+use crate::objects::bytes_as_text::escape;
 use crate::objects::inspect::{self, OBJECTS_MAX};
 use crate::server::NodeServer;
 
-/// Questions that are under way at once: enough to hide the way between nodes, and few beside calls.
-const AT_ONCE: usize = 16;
-/// How long a page waits for shards that nobody serves: longer than a hand-over.
+/// Number of concurrent queries: enough to hide network latency, but few enough not to compete with calls.
+const CONCURRENCY: usize = 16;
+/// Time that a page waits for unserved shards. Longer than a handover.
 const UNSERVED_WAIT_MAX: Duration = Duration::from_secs(3);
-/// The pause before it is asked for again.
-const UNSERVED_PAUSE: Duration = Duration::from_millis(200);
+/// Delay before such a page is requested again.
+const UNSERVED_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-struct Round {
+struct ObjectScan {
     server: Arc<NodeServer>,
-    page: ObjectsAsk,
-    question: (String, Bytes),
-    asked: u64,
+    page: ObjectsRequest,
+    query: (String, Bytes),
+    queried: u64,
     unanswered: BTreeSet<ShardId>,
-    is_over: bool,
+    is_done: bool,
 }
 
-/// The lines of the reply. No more objects are asked than their reader keeps up with.
+/// Streams the lines of the response. Objects are queried only as fast as the lines are consumed.
 pub fn lines(
     server: Arc<NodeServer>,
     workload: String,
     query: AskQuery,
     body: Bytes,
 ) -> impl Stream<Item = AskLine> {
-    let page = ObjectsAsk { workload, prefix: query.prefix, after: None, limit: OBJECTS_MAX };
-    let question = (query.method, body);
-    let round = Round { server, page, question, asked: 0, unanswered: BTreeSet::new(), is_over: false };
-    let pages = stream::unfold(Some(round), async |round| {
-        let mut round = round?;
-        if round.is_over {
-            let unanswered_shards = round.unanswered.iter().map(|shard| shard.0).collect();
+    let page = ObjectsRequest { workload, prefix: query.prefix, after: None, limit: OBJECTS_MAX };
+    let method_and_body = (query.method, body);
+    let scan = ObjectScan {
+        server,
+        page,
+        query: method_and_body,
+        queried: 0,
+        unanswered: BTreeSet::new(),
+        is_done: false,
+    };
+    let pages = stream::unfold(Some(scan), async |scan| {
+        let mut scan = scan?;
+        if scan.is_done {
+            let unanswered_shards = scan.unanswered.iter().map(|shard| shard.0).collect();
             return Some((
-                stream::iter([AskLine::End { asked: round.asked, unanswered_shards }]).boxed(),
+                stream::iter([AskLine::End { asked: scan.queried, unanswered_shards }]).boxed(),
                 None,
             ));
         }
-        let keys = round.next_page().await;
-        let (server, workload) = (Arc::clone(&round.server), round.page.workload.clone());
-        let question = round.question.clone();
+        let keys = scan.next_page().await;
+        let (server, workload) = (Arc::clone(&scan.server), scan.page.workload.clone());
+        let method_and_body = scan.query.clone();
         let answer = move |key| {
-            line(Arc::clone(&server), ObjectName { workload: workload.clone(), key }, question.clone())
+            query_line(
+                Arc::clone(&server),
+                ObjectName { workload: workload.clone(), key },
+                method_and_body.clone(),
+            )
         };
-        let answers = stream::iter(keys).map(answer).buffered(AT_ONCE).filter_map(std::future::ready);
-        Some((answers.boxed(), Some(round)))
+        let answers = stream::iter(keys).map(answer).buffered(CONCURRENCY).filter_map(std::future::ready);
+        Some((answers.boxed(), Some(scan)))
     });
     pages.flatten()
 }
 
-impl Round {
+impl ObjectScan {
     async fn next_page(&mut self) -> Vec<String> {
         let until = Instant::now() + UNSERVED_WAIT_MAX;
         loop {
             let (keys, unknown) = inspect::page(&self.server, &self.page).await;
             if !unknown.is_subset(&self.unanswered) && Instant::now() < until {
-                sleep(UNSERVED_PAUSE).await;
+                sleep(UNSERVED_RETRY_DELAY).await;
                 continue;
             }
             self.unanswered.extend(unknown);
-            self.asked += keys.len() as u64;
-            (self.page.after, self.is_over) = (keys.last().cloned(), keys.len() < self.page.limit);
+            self.queried += keys.len() as u64;
+            (self.page.after, self.is_done) = (keys.last().cloned(), keys.len() < self.page.limit);
             return keys;
         }
     }
 }
 
-/// What one object answers; nothing if that is empty.
-async fn line(server: Arc<NodeServer>, object: ObjectName, question: (String, Bytes)) -> Option<AskLine> {
+/// Queries one object. Returns `None` if its reply is empty.
+async fn query_line(
+    server: Arc<NodeServer>,
+    object: ObjectName,
+    method_and_body: (String, Bytes),
+) -> Option<AskLine> {
     let key = object.key.clone();
-    Some(match ask(&server, Question::Admin, object, question).await {
+    Some(match query_object(&server, QuerySource::Admin, object, method_and_body).await {
         Ok(body) if body.is_empty() => return None,
         Ok(body) => match str::from_utf8(&body) {
             Ok(answer) => AskLine::Answer { key, answer: answer.to_owned() },
-            Err(_) => AskLine::Bytes { key, escaped: escaped(&body) },
+            Err(_) => AskLine::Bytes { key, escaped: escape(&body) },
         },
-        Err(Invalid(error) | Refused(error) | NotDeployed(error) | Declined(error) | Failed(error)) => {
+        Err(Invalid(error) | NotAllowed(error) | NotDeployed(error) | Declined(error) | Failed(error)) => {
             AskLine::Error { key, error }
         }
     })

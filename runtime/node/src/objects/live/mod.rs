@@ -1,37 +1,39 @@
-//! Questions, feeds and sockets between the nodes. What they decide is in `shardloom_objects`; what clients
-//! see is in [`front`](crate::front::calls::live).
+//! The inter-node side of queries, feeds and WebSockets. The decision logic is in `shardloom_objects`, and
+//! the HTTP side is in [`front`](crate::front::calls::live).
 //!
-//! - [`asking`]: the questions of handlers; [`all_objects`]: and of an admin.
-//! - [`telling`]: an owner sends news; [`fetching`]: the nodes of followers ask for what they lack.
-//! - [`socket_ends`]: an object hears that a socket has ended.
-//! - [`peers`]: what nodes ask each other of all that, each by a `request`.
+//! - [`queries`]: queries from handlers. [`all_objects`]: admin queries to all objects.
+//! - [`feed_publisher`]: owners send notifications. [`feed_fetcher`]: subscribers' nodes fetch the events
+//!   that they lack.
+//! - [`closed_sockets`]: notifies an object that a WebSocket has closed.
+//! - [`peers`]: handles the peer requests for all of these, which `request` sends.
 
 pub mod all_objects;
-pub mod asking;
-pub mod fetching;
+pub mod closed_sockets;
+pub mod feed_fetcher;
+pub mod feed_publisher;
 pub mod peers;
+pub mod queries;
 mod request;
-pub mod socket_ends;
-pub mod telling;
 
 use std::sync::Arc;
 
-use shardloom_threads::follow;
+use shardloom_threads::run_on_call_threads;
 use tokio::task::JoinSet;
 
 use crate::server::NodeServer;
 
-/// Runs the tasks of all that. Each is its own, since it is woken as often as calls come.
+/// Runs the background tasks for queries and feeds. Each is spawned separately, since it is woken as often as
+/// calls arrive.
 ///
 /// # Cancel safety
-/// Dropping the future ends them.
+/// Dropping the future aborts them.
 pub async fn run(server: &Arc<NodeServer>) {
     let mut tasks = JoinSet::new();
     let waking = Arc::clone(server);
-    tasks.spawn(follow(async move { waking.followed.keep_waking().await }));
-    tasks.spawn(follow(asking::run(Arc::clone(server))));
-    tasks.spawn(follow(telling::run(Arc::clone(server))));
-    tasks.spawn(follow(fetching::run(Arc::clone(server))));
-    tasks.spawn(follow(fetching::watch(Arc::clone(server))));
+    tasks.spawn(run_on_call_threads(async move { waking.subscriptions.run_waker().await }));
+    tasks.spawn(run_on_call_threads(queries::run(Arc::clone(server))));
+    tasks.spawn(run_on_call_threads(feed_publisher::run(Arc::clone(server))));
+    tasks.spawn(run_on_call_threads(feed_fetcher::run(Arc::clone(server))));
+    tasks.spawn(run_on_call_threads(feed_fetcher::watch(Arc::clone(server))));
     tasks.join_all().await;
 }

@@ -1,41 +1,46 @@
-//! What a node does for its peers about questions, feeds and sockets.
+//! Handles peer requests for queries, feeds and WebSockets.
 
 use std::sync::Arc;
 
+use shardloom_protocol::credentials::ClientCall;
 use shardloom_protocol::live::{LiveReply, LiveRequest};
 use shardloom_protocol::peer::PeerReply;
-use shardloom_protocol::shown::ShownCall;
 use shardloom_sharding::ids::NodeId;
 
-use super::{socket_ends, telling};
+use super::{closed_sockets, feed_publisher};
 use crate::access::Identity;
-use crate::calls::errand::Errand;
+use crate::calls::call_kind::CallKind;
 use crate::server::NodeServer;
 
-/// Answers a peer that is a member.
+/// Handles a request from a cluster member.
 pub async fn serve(server: &NodeServer, from: NodeId, request: LiveRequest) -> PeerReply {
-    let (call, errand, by) = match request {
-        LiveRequest::Question(ShownCall { call, shown }, question) => {
-            let errand = Errand::Question(Arc::new(question));
-            let by = if errand.is_nodes_question() { Identity::Node(from) } else { Identity::Client(shown) };
-            (call, errand, by)
+    let (call, kind, by) = match request {
+        LiveRequest::Question(ClientCall { call, shown: credentials }, query) => {
+            let kind = CallKind::Query(Arc::new(query));
+            let by =
+                if kind.is_internal_query() { Identity::Node(from) } else { Identity::Client(credentials) };
+            (call, kind, by)
         }
-        LiveRequest::Socket(ShownCall { call, shown }, turn) => {
-            (call, Errand::Socket(Arc::new(turn)), Identity::Client(shown))
+        LiveRequest::Socket(ClientCall { call, shown: credentials }, context) => {
+            (call, CallKind::Socket(Arc::new(context)), Identity::Client(credentials))
         }
         LiveRequest::SocketEnds(call, ends) => {
-            (call, Errand::SocketEnds(Arc::new(ends)), Identity::Node(from))
+            (call, CallKind::SocketsClosed(Arc::new(ends)), Identity::Node(from))
         }
-        LiveRequest::Follow(node, places) => {
-            return PeerReply::Live(LiveReply::Follow(telling::behind(server, node, places).await));
+        LiveRequest::Follow(node, cursors) => {
+            return PeerReply::Live(LiveReply::Follow(
+                feed_publisher::events_after(server, node, cursors).await,
+            ));
         }
         LiveRequest::News(all) => {
-            all.into_iter().for_each(|(object, news)| server.followed.hear(&object, news));
-            return PeerReply::Noted;
+            all.into_iter().for_each(|(object, notification)| {
+                server.subscriptions.handle_notification(&object, notification)
+            });
+            return PeerReply::Ack;
         }
         LiveRequest::Sockets(sockets) => {
-            return PeerReply::Live(LiveReply::Sockets(socket_ends::ended_here(server, sockets)));
+            return PeerReply::Live(LiveReply::Sockets(closed_sockets::closed_locally(server, sockets)));
         }
     };
-    PeerReply::Call(server.router.answer_peer(call, (errand, by), None).await)
+    PeerReply::Call(server.router.handle_forwarded(call, (kind, by), None).await)
 }

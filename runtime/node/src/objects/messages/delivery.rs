@@ -1,4 +1,4 @@
-//! One delivery on a channel, in the steps that [`outbox`] names.
+//! One delivery on a channel, following the steps described in [`outbox`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,152 +6,165 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryFutureExt;
 use shardloom_host::{StateError, Write};
-use shardloom_objects::channels::{Held, Progress, Way};
+use shardloom_objects::channels::{BlockReason, ChannelId, DeliveryProgress};
 use shardloom_objects::key_layout::OUTBOX;
-use shardloom_objects::outbox::{self, ASIDE, Naming, Parcel};
-use shardloom_objects::turns::Place;
+use shardloom_objects::outbox::{self, DeliveryBatch, MessageNamer, UNROUTABLE};
+use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::Instant;
 
 use crate::access::Identity;
-use crate::calls::errand::Errand;
-use crate::calls::key_to_shard::{NoShard, shard_of};
-use crate::calls::opened_states::Opened;
-use crate::calls::trip::Taken;
-use crate::cluster::state::{NotWritten, batch, to_log};
+use crate::calls::call_kind::CallKind;
+use crate::calls::key_to_shard::{ShardLookupError, shard_of};
+use crate::calls::route_state::CallRequest;
+use crate::calls::state_handles::StateHandle;
+use crate::cluster::state::{ShardWriteError, batch, to_changes};
 use crate::problem::Code;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// How long a delivery may take before it is made again.
+/// Time allowed for a delivery before it is retried.
 const CALL_MAX: Duration = Duration::from_secs(10);
 
-/// Has the oldest messages of a channel leave it.
-///
-/// # Errors
-/// None has.
-pub async fn deliver(server: &NodeServer, way: &Way) -> Result<Progress, Held> {
+/// Moves the oldest messages out of a channel. An error means that none has left it.
+pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<DeliveryProgress, BlockReason> {
     let view = server.cluster.view();
-    let Some(opened) = opened(server, &view, &way.from)? else { return Ok(Progress::Empty) };
-    let (from, to) = (&*way.from.workload, &*way.to);
+    let Some(handle) = state_handle(server, &view, &channel.from)? else {
+        return Ok(DeliveryProgress::Empty);
+    };
+    let (from, to) = (&*channel.from.workload, &*channel.to);
     let own_origin = view.origin_of(from);
-    let mut next = Parcel::oldest(AllRules, &*opened.view, way, own_origin)?;
-    let mut aside = None;
-    while let Some(parcel) = next {
+    let mut next = DeliveryBatch::oldest(AllRules, &*handle.view, channel, own_origin)?;
+    let mut unroutable = None;
+    while let Some(message_batch) = next {
         if view.restores.holds(from) || view.restores.holds(to) {
-            return Err(Held::Restoring);
+            return Err(BlockReason::Restoring);
         }
-        let void = parcel.void(|origin, known| view.is_deleted_since((from, to), origin, known));
+        let void =
+            message_batch.drop_obsolete(|origin, known| view.is_deleted_since((from, to), origin, known));
         if !void.is_empty() {
-            return write(server, &opened, &way.from, |_| Ok(void)).await.map(|()| Progress::Made);
+            return write(server, &handle, &channel.from, |_| Ok(void))
+                .await
+                .map(|()| DeliveryProgress::Made);
         }
-        let leaves_after = outbox::leaves_after(AllRules, opened.state.last());
-        opened.state.await_commit(leaves_after).await.map_err(|_| not_written(NotWritten::NotServed))?;
-        let shards = shards(server, &view, way, &parcel, &mut aside).await?;
-        if shards.iter().any(|shard| *shard != way.shard) {
-            let moved = |naming| parcel.readdressed(AllRules, &shards, (naming, view.applied));
-            return write(server, &opened, &way.from, moved).await.map(|()| Progress::Made);
+        let leaves_after = outbox::send_gate(AllRules, handle.state.last());
+        handle.state.await_commit(leaves_after).await.map_err(|_| not_written(ShardWriteError::NotServed))?;
+        let shards = destination_shards(server, &view, channel, &message_batch, &mut unroutable).await?;
+        if shards.iter().any(|shard| *shard != channel.shard) {
+            let moved = |naming| message_batch.reroute(AllRules, &shards, (naming, view.applied));
+            return write(server, &handle, &channel.from, moved).await.map(|()| DeliveryProgress::Made);
         }
-        if way.shard != ASIDE {
-            send(server, &view, way, &parcel).await?;
-            let (writes, progress) = parcel.confirmed(own_origin, is_backup_made(server))?;
-            return write(server, &opened, &way.from, |_| Ok(writes)).await.map(|()| progress);
+        if channel.shard != UNROUTABLE {
+            send(server, &view, channel, &message_batch).await?;
+            let (writes, progress) = message_batch.confirm(own_origin, is_backup_running(server))?;
+            return write(server, &handle, &channel.from, |_| Ok(writes)).await.map(|()| progress);
         }
-        next = parcel.behind(&*opened.view)?;
+        next = message_batch.next_batch(&*handle.view)?;
     }
-    aside.map_or(Ok(Progress::Empty), Err)
+    unroutable.map_or(Ok(DeliveryProgress::Empty), Err)
 }
 
-/// Whether messages that have arrived are kept for a backup.
-pub fn is_backup_made(server: &NodeServer) -> bool {
+/// Returns whether delivered messages must be retained for a running backup.
+pub fn is_backup_running(server: &NodeServer) -> bool {
     let until = server.cluster.view().messages_retained_until;
     until > 0 && server.router.time.now().is_none_or(|now| now <= until)
 }
 
-/// Removes the messages that a place has kept for a backup.
-///
-/// # Errors
-/// Some are left.
-pub async fn release(server: &NodeServer, place: &Place) -> Result<(), Held> {
+/// Deletes the messages that a workload's shard retained for a backup. An error means that some remain.
+pub async fn release(server: &NodeServer, location: &WorkloadShard) -> Result<(), BlockReason> {
     loop {
         let view = server.cluster.view();
-        if view.restores.holds(&place.workload) {
-            return Err(Held::Restoring);
+        if view.restores.holds(&location.workload) {
+            return Err(BlockReason::Restoring);
         }
-        let Some(opened) = opened(server, &view, place)? else { return Ok(()) };
-        let removals = outbox::released(&*opened.view, view.origin_of(&place.workload))?;
+        let Some(handle) = state_handle(server, &view, location)? else { return Ok(()) };
+        let removals = outbox::release_retained(&*handle.view, view.origin_of(&location.workload))?;
         if removals.is_empty() {
             return Ok(());
         }
-        write(server, &opened, place, |_| Ok(removals)).await?;
+        write(server, &handle, location, |_| Ok(removals)).await?;
     }
 }
 
-/// The state of a place; none if its shard is another node's, which looks for all that is left there.
-fn opened(server: &NodeServer, view: &View, place: &Place) -> Result<Option<Arc<Opened>>, Held> {
-    match server.router.opened(place.shard, &place.workload) {
-        None if view.map.owner(place.shard) == Some(view.this_node) => {
-            Err(not_written(NotWritten::NotServed))
-        }
-        opened => Ok(opened),
-    }
-}
-
-/// The shard of each message as it is now. `aside` gets why the first of them has none.
-async fn shards(
+/// Returns the workload's state on a shard. Returns `None` if another node owns the shard, since that node
+/// scans for any remaining messages.
+fn state_handle(
     server: &NodeServer,
     view: &View,
-    way: &Way,
-    parcel: &Parcel,
-    aside: &mut Option<Held>,
-) -> Result<Vec<ShardId>, Held> {
-    let workload = view.workloads.get(&*way.to).ok_or(Held::NotDeployed)?;
-    // It is asked again before a message is moved: one that has arrived would arrive once more.
-    let place = |key| shard_of(&server.guests, view, workload, key);
+    location: &WorkloadShard,
+) -> Result<Option<Arc<StateHandle>>, BlockReason> {
+    match server.router.state_handle(location.shard, &location.workload) {
+        None if view.map.owner(location.shard) == Some(view.this_node) => {
+            Err(not_written(ShardWriteError::NotServed))
+        }
+        handle => Ok(handle),
+    }
+}
+
+/// Returns the current destination shard of each message. `unroutable` receives the reason for the first
+/// message that has none.
+async fn destination_shards(
+    server: &NodeServer,
+    view: &View,
+    channel: &ChannelId,
+    message_batch: &DeliveryBatch,
+    unroutable: &mut Option<BlockReason>,
+) -> Result<Vec<ShardId>, BlockReason> {
+    let workload = view.workloads.get(&*channel.to).ok_or(BlockReason::NotDeployed)?;
+    // Retry the shard function before moving a message, because one that has already arrived would be
+    // delivered again.
+    let locate = |key| shard_of(&server.guests, view, workload, key);
     let mut shards = Vec::new();
-    for key in parcel.keys() {
+    for key in message_batch.keys() {
         let placed = match key {
-            Err(error) => Err(Held::Unreadable(error.to_string())),
-            Ok(key) => match place(key).or_else(|_| place(key)).await {
+            Err(error) => Err(BlockReason::Unreadable(error.to_string())),
+            Ok(key) => match locate(key).or_else(|_| locate(key)).await {
                 Ok(shard) => Ok(shard),
-                Err(NoShard::NotGiven(why)) => Err(Held::NoShard { key: key.to_owned(), why }),
-                Err(NoShard::NotLoaded(why)) => return Err(Held::NotServed(why)),
+                Err(ShardLookupError::FunctionFailed(reason)) => {
+                    Err(BlockReason::NoShard { key: key.to_owned(), why: reason })
+                }
+                Err(ShardLookupError::NotLoaded(reason)) => return Err(BlockReason::NotServed(reason)),
             },
         };
-        shards.push(placed.unwrap_or_else(|why| {
-            aside.get_or_insert(why);
-            ASIDE
+        shards.push(placed.unwrap_or_else(|reason| {
+            unroutable.get_or_insert(reason);
+            UNROUTABLE
         }));
     }
     Ok(shards)
 }
 
-/// Sends a parcel to the owner of its shard, and waits until it is committed there.
-async fn send(server: &NodeServer, view: &View, way: &Way, parcel: &Parcel) -> Result<(), Held> {
-    let open = server.router.begin();
+/// Sends a batch to the owner of its shard, and waits until it is committed there.
+async fn send(
+    server: &NodeServer,
+    view: &View,
+    channel: &ChannelId,
+    message_batch: &DeliveryBatch,
+) -> Result<(), BlockReason> {
+    let open_call = server.router.begin();
     let request = GuestRequest {
-        key: parcel.keys().flatten().next().unwrap_or_default().to_owned(),
+        key: message_batch.keys().flatten().next().unwrap_or_default().to_owned(),
         method: String::new(),
         headers: Vec::new(),
         body: Bytes::new(),
         http: None,
     };
-    let taken = Taken {
-        id: open.id(),
-        workload: way.to.to_string(),
+    let call_request = CallRequest {
+        id: open_call.id(),
+        workload: channel.to.to_string(),
         key_from: None,
         request: Arc::new(request),
-        errand: Errand::Deliver(Arc::new(parcel.delivery())),
-        by: Identity::Node(view.this_node),
-        exchange: None,
-        room: None,
+        kind: CallKind::Deliver(Arc::new(message_batch.delivery())),
+        identity: Identity::Node(view.this_node),
+        bodies: None,
+        in_flight: None,
         deadline: Instant::now() + CALL_MAX,
     };
     // Waiting out the deadline for a shard that is down would take a delivery slot from other channels.
-    let is_down = |view: &View| view.is_down(way.shard);
-    let until = taken.deadline;
+    let is_down = |view: &View| view.is_down(channel.shard);
+    let until = call_request.deadline;
     let outage = async {
         let view = server.cluster.view_when(is_down, until).await;
         if !is_down(&view) {
@@ -160,38 +173,38 @@ async fn send(server: &NodeServer, view: &View, way: &Way, parcel: &Parcel) -> R
     };
     let answer = tokio::select! {
         biased;
-        () = outage => return Err(Held::NotServed(format!("shard {} is unavailable", way.shard))),
-        answer = server.router.call(taken) => answer,
+        () = outage => return Err(BlockReason::NotServed(format!("shard {} is unavailable", channel.shard))),
+        answer = server.router.call(call_request) => answer,
     };
     let answer = answer.map_err(|problem| match problem.code {
-        Code::Overloaded | Code::DiskFull => Held::NoRoom(problem.detail),
-        _ => Held::NotServed(problem.detail),
+        Code::Overloaded | Code::DiskFull => BlockReason::Full(problem.detail),
+        _ => BlockReason::NotServed(problem.detail),
     })?;
-    answer.said.map(drop).map_err(|failure| Held::NotServed(format!("{failure:?}")))
+    answer.result.map(drop).map_err(|failure| BlockReason::NotServed(format!("{failure:?}")))
 }
 
-/// Writes what has become of messages, with leave to change the rows that objects share.
+/// Writes the outcome of a delivery while holding the lock on the rows that objects share.
 async fn write(
     server: &NodeServer,
-    opened: &Opened,
-    place: &Place,
-    writes: impl FnOnce(Naming) -> Result<Vec<Write>, StateError>,
-) -> Result<(), Held> {
-    let mut shared = opened.shared_rows().await;
-    let writes = writes(opened.naming(&server.cluster.view()))?;
+    handle: &StateHandle,
+    location: &WorkloadShard,
+    writes: impl FnOnce(MessageNamer) -> Result<Vec<Write>, StateError>,
+) -> Result<(), BlockReason> {
+    let mut shared = handle.lock_shared_rows().await;
+    let writes = writes(handle.message_naming(&server.cluster.view()))?;
     let sent = writes.iter().filter(|write| write.key.first() == Some(&OUTBOX));
-    let more: isize = sent.map(|write| if write.value.is_some() { 1 } else { -1 }).sum();
-    let undelivered = shared.undelivered(&*opened.view)?;
-    let batch = batch(&opened.namespace, to_log(writes));
-    opened.state.write(&batch).await.map_err(not_written)?;
-    *undelivered = undelivered.saturating_add_signed(more);
-    server.router.undelivered.follow(place.shard, &place.workload, &batch.changes);
+    let delta: isize = sent.map(|write| if write.value.is_some() { 1 } else { -1 }).sum();
+    let undelivered = shared.undelivered(&*handle.view)?;
+    let batch = batch(&handle.namespace, to_changes(writes));
+    handle.state.write(&batch).await.map_err(not_written)?;
+    *undelivered = undelivered.saturating_add_signed(delta);
+    server.router.deliveries.observe_changes(location.shard, &location.workload, &batch.changes);
     Ok(())
 }
 
-fn not_written(error: NotWritten) -> Held {
+fn not_written(error: ShardWriteError) -> BlockReason {
     match error {
-        NotWritten::DiskFull { .. } => Held::NoRoom(format!("at the sender, {error}")),
-        _ => Held::NotServed(format!("at the sender, {error}")),
+        ShardWriteError::DiskFull { .. } => BlockReason::Full(format!("at the sender, {error}")),
+        _ => BlockReason::NotServed(format!("at the sender, {error}")),
     }
 }

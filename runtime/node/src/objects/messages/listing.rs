@@ -1,39 +1,40 @@
-//! What messages there are for a workload, read from the owners of its shards, and changing one in its key's
-//! turn.
+//! Lists a workload's messages from the shard owners, and changes a message through its key's call queue.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use shardloom_api::messages::{Act, Acted, CHANGES_MAX, Change, ListQuery, Message as Shown, Messages};
+use shardloom_api::messages::{Act, Acted, CHANGES_MAX, Change, ListQuery, Message as ApiMessage, Messages};
 use shardloom_host::StateError;
-use shardloom_objects::messages::{Arrived, GIVEN_UP, WAITING, decode, of_row, row};
-use shardloom_objects::waits::Standing;
-use shardloom_protocol::messages::{MessageAct, MessageFound, MessageTurn, MessagesAsk, MessagesFound};
+use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, decode, parse_inbox_row, row};
+use shardloom_objects::waits::InboxStatus;
+use shardloom_protocol::messages::{
+    ListedMessage, MessageAction, MessageCommand, MessagesReply, MessagesRequest,
+};
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
-use shardloom_protocol::waits::Wait;
+use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::ids::NodeId;
 
-use crate::access::AllowedAct;
-use crate::calls::errand::Errand;
+use crate::access::AuthorizedAction;
+use crate::calls::call_kind::CallKind;
 use crate::calls::router::find_workload::{self, check_not_restoring};
 use crate::cluster::state::ShardState;
-use crate::objects::bytes_as_text::escaped;
-use crate::objects::in_turn;
-use crate::objects::inspect::told;
-use crate::objects::paging::{self, Row};
+use crate::objects::bytes_as_text::escape;
+use crate::objects::inspect::request_peer;
+use crate::objects::internal_call;
+use crate::objects::paging::{self, PagedRow};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// Messages of one page: with the longest bodies, still one reply between nodes.
+/// Maximum number of messages per page. Fits in one peer reply even with the longest bodies.
 const MESSAGES_MAX: usize = 1_000;
-/// Messages of a page for which no number was given.
+/// Default number of messages per page.
 const MESSAGES_DEFAULT: usize = 100;
 
-impl Row for MessageFound {
-    type Place = (String, u64);
+impl PagedRow for ListedMessage {
+    type SortKey = (String, u64);
 
-    fn place(&self) -> (String, u64) {
+    fn sort_key(&self) -> (String, u64) {
         (self.key.clone(), self.number)
     }
 
@@ -42,49 +43,47 @@ impl Row for MessageFound {
     }
 }
 
-/// A page of the messages for a workload, over all shards, by key and number.
-///
-/// # Errors
-/// The workload does not exist, or is being restored.
+/// Returns a page of a workload's messages across all shards, ordered by key and number. Fails if the
+/// workload does not exist or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Messages, Problem> {
     let view = server.cluster.view();
-    find_workload::workload(&view, name)?;
+    find_workload::lookup_workload(&view, name)?;
     let limit = query.limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
     let after = query.after_key.map(|key| (key, query.after_number.unwrap_or_default()));
-    let ask =
-        MessagesAsk { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
-    let told = join_all(view.live_nodes().map(|node| find(server, node, &ask))).await;
-    let told = view
+    let params =
+        MessagesRequest { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
+    let responses = join_all(view.live_nodes().map(|node| list_on_node(server, node, &params))).await;
+    let responses = view
         .live_nodes()
-        .zip(told)
+        .zip(responses)
         .filter_map(|(node, found)| found.map(|found| (node, found.messages, found.shards)));
     check_not_restoring(&server.cluster.view(), name)?;
-    let page = paging::merged(&view, told.collect(), limit);
-    // The page before has ended with a message for this key.
-    let mut key_before = ask.after.map(|(key, _)| key);
-    let shown = |(node, message): (NodeId, MessageFound)| {
+    let page = paging::merge(&view, responses.collect(), limit);
+    // The previous page ended with a message for this key.
+    let mut key_before = params.after.map(|(key, _)| key);
+    let to_row = |(node, message): (NodeId, ListedMessage)| {
         let is_behind = key_before.replace(message.key.clone()).is_some_and(|key| key == message.key);
-        let standing = match message.trouble {
-            _ if ask.given_up => Standing::GivenUp,
-            Some(_) => Standing::Failed,
-            None if is_behind => Standing::Behind,
-            None => Standing::First,
+        let status = match message.trouble {
+            _ if params.given_up => InboxStatus::DeadLetter,
+            Some(_) => InboxStatus::Failed,
+            None if is_behind => InboxStatus::Behind,
+            None => InboxStatus::First,
         };
-        shown(message, paging::circumstances(server, &view, name, node).of_message(standing))
+        to_api_message(message, paging::conditions(server, &view, name, node).message_wait(status))
     };
     Ok(Messages {
         is_paused: view.paused.contains(name),
         more: page.more,
-        messages: page.rows.into_iter().map(shown).collect(),
+        messages: page.rows.into_iter().map(to_row).collect(),
         unknown_shards: page.unknown_shards,
     })
 }
 
-async fn find(server: &NodeServer, node: NodeId, ask: &MessagesAsk) -> Option<MessagesFound> {
+async fn list_on_node(server: &NodeServer, node: NodeId, params: &MessagesRequest) -> Option<MessagesReply> {
     if node == server.cluster.view().this_node {
-        return own_messages(server, ask).await.ok();
+        return local_messages(server, params).await.ok();
     }
-    match told(server, node, PeerRequest::Messages(ask.clone())).await {
+    match request_peer(server, node, PeerRequest::Messages(params.clone())).await {
         Ok(PeerReply::Messages(Ok(found))) => Some(found),
         other => {
             tracing::warn!(%node, ?other, "failed to list messages on a peer");
@@ -93,66 +92,63 @@ async fn find(server: &NodeServer, node: NodeId, ask: &MessagesAsk) -> Option<Me
     }
 }
 
-/// The first messages on the shards that this node serves, and which shards these are.
-///
-/// # Errors
-/// A state cannot be read; for people.
-pub async fn own_messages(server: &NodeServer, ask: &MessagesAsk) -> Result<MessagesFound, String> {
-    let (messages, shards) = paging::own(server, ask.limit, |state| first(state, ask)).await?;
-    Ok(MessagesFound { messages, shards })
+/// Returns the first matching messages on the shards that this node serves, and the list of those shards.
+/// Errors are human-readable messages.
+pub async fn local_messages(server: &NodeServer, params: &MessagesRequest) -> Result<MessagesReply, String> {
+    let (messages, shards) =
+        paging::local_page(server, params.limit, |state| first_messages(state, params)).await?;
+    Ok(MessagesReply { messages, shards })
 }
 
-/// The first messages of one shard that are asked for.
-fn first(state: &ShardState, ask: &MessagesAsk) -> Result<Vec<MessageFound>, StateError> {
-    let kind = if ask.given_up { GIVEN_UP } else { WAITING };
-    let whole = |key: &str, end: u8| Bytes::from([&[kind][..], key.as_bytes(), &[end]].concat());
-    let (mut start, end) = match &ask.key {
-        Some(key) => (whole(key, 0), whole(key, 1)),
+/// Returns the first matching messages of one shard.
+fn first_messages(state: &ShardState, params: &MessagesRequest) -> Result<Vec<ListedMessage>, StateError> {
+    let kind = if params.given_up { DEAD_LETTER } else { PENDING };
+    let key_bound = |key: &str, end: u8| Bytes::from([&[kind][..], key.as_bytes(), &[end]].concat());
+    let (mut start, end) = match &params.key {
+        Some(key) => (key_bound(key, 0), key_bound(key, 1)),
         None => (Bytes::copy_from_slice(&[kind]), Bytes::copy_from_slice(&[kind + 1])),
     };
-    if let Some((key, number)) = &ask.after {
+    if let Some((key, number)) = &params.after {
         start = start.max(row(kind, key, number.saturating_add(1)));
     }
-    paging::shard_page(state, &ask.workload, start..end, ask.limit, |row, message| {
-        let Some((key, number)) = of_row(row) else { return Ok(None) };
-        let (from, method, body, trouble) = match decode(&message) {
-            Ok(Arrived { from, method, body, trouble, .. }) => (from, method, body, trouble),
+    paging::shard_page(state, &params.workload, start..end, params.limit, |row, message| {
+        let Some((key, number)) = parse_inbox_row(row) else { return Ok(None) };
+        let (from, method, body, last_error) = match decode(&message) {
+            Ok(InboxMessage { from, method, body, trouble: last_error, .. }) => {
+                (from, method, body, last_error)
+            }
             Err(error) => (None, String::new(), message, Some(error.to_string())),
         };
-        Ok(Some(MessageFound { key: key.to_owned(), number, from, method, body, trouble }))
+        Ok(Some(ListedMessage { key: key.to_owned(), number, from, method, body, trouble: last_error }))
     })
 }
 
-fn shown(message: MessageFound, wait: Wait) -> Shown {
-    let MessageFound { key, number, from, method, body, trouble } = message;
+fn to_api_message(message: ListedMessage, wait: WaitReason) -> ApiMessage {
+    let ListedMessage { key, number, from, method, body, trouble } = message;
     let ((from_workload, from_key), waits_for) = (from.unzip(), wait.name().into());
-    Shown { key, number, from_workload, from_key, method, body: escaped(&body), trouble, waits_for }
+    ApiMessage { key, number, from_workload, from_key, method, body: escape(&body), trouble, waits_for }
 }
 
-/// Has a message that was given up wait again, or removes one, in its key's turn.
-///
-/// # Errors
-/// There is no such workload or message, or its shard is not served in time.
+/// Retries a dead-lettered message or deletes a message, through its key's call queue. Fails if the workload
+/// or message does not exist, or if the shard is not served in time.
 pub async fn change(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     workload: &str,
     change: Change,
 ) -> Result<Acted, Problem> {
-    let (act, words) = act_of(&change)?;
-    let what = format!("{words} the message {} for {:?} in {workload}", change.number, change.key);
-    in_turn::by_hand(server, (by, what), (workload, &change.key), errand(&change, act))
+    let (act, verb) = parse_action(&change)?;
+    let description = format!("{verb} the message {} for {:?} in {workload}", change.number, change.key);
+    internal_call::run_audited(server, (by, description), (workload, &change.key), call_kind(&change, act))
         .await
         .map(|_| Acted {})
 }
 
-/// The same for several, one after another, with one line in the audit. Says how many of them were there.
-///
-/// # Errors
-/// As [`change`]. Those before the one that has failed are changed.
+/// Applies several changes in order and writes one audit entry. Returns the number of messages that were
+/// found. If a change fails, the earlier ones remain in effect.
 pub async fn change_many(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     workload: &str,
     changes: Vec<Change>,
 ) -> Result<usize, Problem> {
@@ -162,11 +158,11 @@ pub async fn change_many(
             format!("a request can change at most {CHANGES_MAX} messages"),
         ));
     }
-    let acts = changes.iter().map(act_of).collect::<Result<Vec<_>, _>>()?;
+    let acts = changes.iter().map(parse_action).collect::<Result<Vec<_>, _>>()?;
     let (mut run, mut dropped, mut failed) = (0, 0, None);
     for (change, (act, _)) in changes.into_iter().zip(acts) {
-        match in_turn::run(server, (workload, &change.key), errand(&change, act)).await {
-            Ok(_) if act == MessageAct::Drop => dropped += 1,
+        match internal_call::run(server, (workload, &change.key), call_kind(&change, act)).await {
+            Ok(_) if act == MessageAction::Drop => dropped += 1,
             Ok(_) => run += 1,
             Err(problem) if problem.code == Code::NotFound => {}
             Err(problem) => {
@@ -175,19 +171,19 @@ pub async fn change_many(
             }
         }
     }
-    let what = format!("run {run} and drop {dropped} message(s) in {workload}");
-    server.cluster.note(by, (what, None), None).await;
+    let description = format!("run {run} and drop {dropped} message(s) in {workload}");
+    server.cluster.record_audit(by, (description, None), None).await;
     failed.map_or(Ok(run + dropped), Err)
 }
 
-fn act_of(change: &Change) -> Result<(MessageAct, &'static str), Problem> {
+fn parse_action(change: &Change) -> Result<(MessageAction, &'static str), Problem> {
     match change.act {
-        Act::Run => Ok((MessageAct::RunAgain, "run")),
-        Act::Drop => Ok((MessageAct::Drop, "drop")),
+        Act::Run => Ok((MessageAction::RunAgain, "run")),
+        Act::Drop => Ok((MessageAction::Drop, "drop")),
         Act::Unknown => Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`")),
     }
 }
 
-fn errand(change: &Change, act: MessageAct) -> Errand {
-    Errand::Message(Arc::new(MessageTurn { number: change.number, act }))
+fn call_kind(change: &Change, act: MessageAction) -> CallKind {
+    CallKind::Message(Arc::new(MessageCommand { number: change.number, act }))
 }

@@ -1,11 +1,11 @@
-//! Messages on this node: [`post`] has them leave its shards, each [`delivery`] with one parcel, [`sent`]
-//! tells clients what has become of theirs, [`listing`] tells people what there is and changes it,
-//! [`troubles`] says what needs somebody's attention.
+//! Messages on this node. [`dispatcher`] schedules the outgoing messages of its shards, and each [`delivery`]
+//! sends one batch. [`sent`] reports a message's status to its sender, [`listing`] lets operators list and
+//! change messages, and [`warnings`] reports problems that need attention.
 //!
-//! How they arrive and are carried out is in [`calls`](crate::calls).
+//! Receiving and executing messages is in [`calls`](crate::calls).
 
 pub mod delivery;
+pub mod dispatcher;
 pub mod listing;
-pub mod post;
 pub mod sent;
-pub mod troubles;
+pub mod warnings;

@@ -1,5 +1,5 @@
-//! The shell of [`turns`](shardloom_objects::turns): tells it which shards this node serves, reads the rows
-//! that it asks for, and queues timers as calls of their keys.
+//! Drives [`turns`](shardloom_objects::turns): reports which shards this node serves, reads the rows that it
+//! requests, and queues timers as calls to their keys.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -8,175 +8,181 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use shardloom_objects::looks::{Look, Page};
-use shardloom_objects::timers::{SOCKETS, due_row};
-use shardloom_objects::turns::{Command, Event, Place};
+use shardloom_objects::timer_scan::{TimerPage, TimerScan};
+use shardloom_objects::timer_scheduler::{SchedulerCommand, SchedulerEvent, WorkloadShard};
+use shardloom_objects::timers::{SOCKETS, parse_due_row};
 use shardloom_protocol::call::GuestRequest;
-use shardloom_protocol::timers::{TimerAct, TimerTurn};
+use shardloom_protocol::timers::{TimerAction, TimerCommand};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::access::Identity;
-use crate::calls::errand::Errand;
-use crate::calls::task::holds_shard_max;
-use crate::calls::trip::{Step, Taken};
+use crate::calls::call_kind::CallKind;
+use crate::calls::route_state::{CallRequest, RouteStep};
+use crate::calls::task::call_duration_max;
 use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
-use crate::objects::live::socket_ends;
+use crate::objects::live::closed_sockets;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// The pause before this node looks again whether it serves a shard that it owns.
-const SERVED_SOON: Duration = Duration::from_millis(20);
-/// The longest pause: the cluster's time may be set right meanwhile.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often every place is looked at, whatever was heard of it.
-const LOOK_EVERYWHERE_EVERY: Duration = Duration::from_secs(60);
-/// Looks before others get the thread: each may be at the disk.
-const LOOKS_AT_ONCE: usize = 8;
+/// Delay before rechecking whether this node serves a shard that it owns.
+const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum sleep, since cluster time may be corrected in the meantime.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// Interval at which every workload and shard is scanned, regardless of notifications.
+const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of scans before yielding. Each may hit the disk.
+const SCANS_PER_YIELD: usize = 8;
 
-struct Shell<'a> {
+struct TimerDriver<'a> {
     server: &'a Arc<NodeServer>,
-    /// Shards that were opened, with their epochs then.
+    /// The opened shards, with their epochs at the time.
     shards: BTreeMap<ShardId, Epoch>,
-    /// Workloads that were opened, and whether they are paused.
+    /// The opened workloads, and whether each is paused.
     workloads: BTreeMap<String, bool>,
-    /// The last restore then, and how often the time had been set back: after either, rows are other than was
-    /// heard.
+    /// The last finished restore, and how often cluster time has been set back. A change in either
+    /// invalidates what is known about the rows.
     history: (u64, u64),
-    /// Whether something may have to be opened.
-    is_behind: bool,
-    commands: Vec<Command>,
-    runs: JoinSet<Event>,
+    /// Whether a shard or workload may still need to be opened.
+    needs_open: bool,
+    commands: Vec<SchedulerCommand>,
+    runs: JoinSet<SchedulerEvent>,
 }
 
-/// Has timers fire until the server finishes.
+/// Fires timers until the server shuts down.
 pub async fn run(server: &Arc<NodeServer>) {
-    let mut shell = Shell {
+    let mut driver = TimerDriver {
         server,
         shards: BTreeMap::new(),
         workloads: BTreeMap::new(),
         history: (0, 0),
-        is_behind: true,
+        needs_open: true,
         commands: Vec::new(),
         runs: JoinSet::new(),
     };
-    let (mut changed, mut looked_everywhere) = (server.cluster.changed(), Instant::now());
-    server.router.time.known().await;
+    let (mut changed, mut last_full_scan) = (server.cluster.changed(), Instant::now());
+    server.router.time.wait_until_known().await;
     loop {
         let view = server.cluster.view();
-        shell.follow(&view);
-        if looked_everywhere.elapsed() >= LOOK_EVERYWHERE_EVERY {
-            looked_everywhere = Instant::now();
-            view.workloads.keys().for_each(|workload| shell.look_everywhere(workload));
+        driver.apply_view(&view);
+        if last_full_scan.elapsed() >= FULL_SCAN_INTERVAL {
+            last_full_scan = Instant::now();
+            view.workloads.keys().for_each(|workload| driver.schedule_full_scan(workload));
         }
-        shell.step(Event::Tick);
-        shell.obey();
-        let pause = shell.pause();
+        driver.step(SchedulerEvent::Tick);
+        driver.execute_commands();
+        let idle = driver.idle_time();
         tokio::select! {
-            Some(Ok(ended)) = shell.runs.join_next() => shell.step(ended),
-            () = server.router.agenda.earlier() => {}
+            Some(Ok(event)) = driver.runs.join_next() => driver.step(event),
+            () = server.router.timer_queue.wait_for_earlier() => {}
             seen = changed.changed() => match seen {
-                Ok(()) => shell.is_behind = true,
+                Ok(()) => driver.needs_open = true,
                 Err(_) => return,
             },
-            () = tokio::task::yield_now(), if !shell.commands.is_empty() => {}
-            () = sleep(pause) => {}
+            () = tokio::task::yield_now(), if !driver.commands.is_empty() => {}
+            () = sleep(idle) => {}
         }
     }
 }
 
-impl Shell<'_> {
+impl TimerDriver<'_> {
     fn now(&self) -> u64 {
         self.server.router.time.now().expect("it was waited for, and stays known")
     }
 
-    fn step(&mut self, event: Event) {
+    fn step(&mut self, event: SchedulerEvent) {
         let now = self.now();
-        self.server.router.agenda.turns().step(now, event, &mut self.commands);
+        self.server.router.timer_queue.scheduler().step(now, event, &mut self.commands);
     }
 
-    /// For how long there is nothing to do.
-    fn pause(&self) -> Duration {
-        let next = self.server.router.agenda.turns().next_date().unwrap_or(u64::MAX);
-        let longest = if self.is_behind { SERVED_SOON } else { PAUSE_MAX };
+    /// Returns the time until there is work to do.
+    fn idle_time(&self) -> Duration {
+        let next = self.server.router.timer_queue.scheduler().next_wakeup().unwrap_or(u64::MAX);
+        let longest = if self.needs_open { SERVING_POLL_INTERVAL } else { SLEEP_MAX };
         Duration::from_millis(next.saturating_sub(self.now())).min(longest)
     }
 
-    /// Opens the shards that this node has begun to serve, and the workloads that are deployed again.
-    fn follow(&mut self, view: &View) {
+    /// Opens newly served shards and redeployed workloads.
+    fn apply_view(&mut self, view: &View) {
         let history = (view.restores.last_ended(), self.server.router.time.times_set_back());
         if std::mem::replace(&mut self.history, history) != history {
             self.shards.clear();
-        } else if !self.is_behind {
+        } else if !self.needs_open {
             return;
         }
         let is_own = |shard: ShardId| view.map.owner(shard) == Some(view.this_node);
         self.shards.retain(|shard, epoch| is_own(*shard) && view.map.epoch(*shard) == *epoch);
-        self.server.router.agenda.given_up.retain(is_own);
+        self.server.router.timer_queue.dead_letters.retain(is_own);
         self.workloads.retain(|workload, _| view.workloads.contains_key(workload));
         for workload in view.workloads.keys() {
             let is_paused = view.paused.contains(workload);
             match self.workloads.insert(workload.clone(), is_paused) {
-                None => self.places_of(workload).for_each(|place| self.open(place)),
-                Some(true) if !is_paused => self.look_everywhere(workload),
+                None => self.locations(workload).for_each(|location| self.open(location)),
+                Some(true) if !is_paused => self.schedule_full_scan(workload),
                 Some(_) => {}
             }
         }
-        self.is_behind = false;
+        self.needs_open = false;
         for shard in view.map.shards().filter(|shard| is_own(*shard)) {
             if self.shards.contains_key(&shard) {
                 continue;
             }
             let Some(state) = self.state(shard) else {
-                self.is_behind = true;
+                self.needs_open = true;
                 continue;
             };
             for workload in state.namespaces() {
-                self.open(Place { shard, workload: workload.into() });
+                self.open(WorkloadShard { shard, workload: workload.into() });
             }
             self.shards.insert(shard, view.map.epoch(shard));
         }
     }
 
-    /// Where a workload keeps something, or may, on the shards that were opened.
-    fn places_of(&self, workload: &str) -> impl Iterator<Item = Place> {
-        let keeps = move |shard: &ShardId| self.state(*shard).is_none_or(|state| state.bytes(workload) > 0);
-        self.shards.keys().copied().filter(keeps).map(move |shard| Place { shard, workload: workload.into() })
+    /// Returns the opened shards on which a workload has, or may have, state.
+    fn locations(&self, workload: &str) -> impl Iterator<Item = WorkloadShard> {
+        let has_state =
+            move |shard: &ShardId| self.state(*shard).is_none_or(|state| state.bytes(workload) > 0);
+        self.shards
+            .keys()
+            .copied()
+            .filter(has_state)
+            .map(move |shard| WorkloadShard { shard, workload: workload.into() })
     }
 
-    fn open(&self, place: Place) {
-        self.server.router.agenda.turns().open(&place, self.now());
-        self.server.router.agenda.given_up.note(place);
+    fn open(&self, location: WorkloadShard) {
+        self.server.router.timer_queue.scheduler().open(&location, self.now());
+        self.server.router.timer_queue.dead_letters.insert(location);
     }
 
-    fn look_everywhere(&self, workload: &str) {
-        self.places_of(workload).for_each(|place| self.server.router.agenda.turns().note(&place, 0));
+    fn schedule_full_scan(&self, workload: &str) {
+        self.locations(workload)
+            .for_each(|location| self.server.router.timer_queue.scheduler().notify_write(&location, 0));
     }
 
     fn state(&self, shard: ShardId) -> Option<Arc<ShardState>> {
-        self.server.cluster.state(shard, self.server.cluster.served(shard)?)
+        self.server.cluster.state(shard, self.server.cluster.serving_epoch(shard)?)
     }
 
-    /// Carries out commands, and some of those that follow from them.
-    fn obey(&mut self) {
-        for _ in 0..LOOKS_AT_ONCE {
+    /// Executes the pending commands, and a limited number of follow-up commands.
+    fn execute_commands(&mut self) {
+        for _ in 0..SCANS_PER_YIELD {
             for command in std::mem::take(&mut self.commands) {
                 match command {
-                    Command::Look(place, look) => match self.read(&place, &look) {
-                        Some(page) => self.step(Event::Looked(place, look, page)),
-                        None => self.step(Event::NotLooked(place, look)),
+                    SchedulerCommand::Scan(location, scan) => match self.read(&location, &scan) {
+                        Some(page) => self.step(SchedulerEvent::ScanDone(location, scan, page)),
+                        None => self.step(SchedulerEvent::ScanFailed(location, scan)),
                     },
-                    Command::Run(place, row) => {
+                    SchedulerCommand::Run(location, row) => {
                         let server = Arc::clone(self.server);
                         self.runs.spawn(async move {
-                            // Its key waits until the run is answered, however it ends.
-                            let fired = AssertUnwindSafe(fire(&server, &place, &row)).catch_unwind().await;
+                            // The key waits for the run's outcome, so report one even after a panic.
+                            let fired = AssertUnwindSafe(fire(&server, &location, &row)).catch_unwind().await;
                             if matches!(fired, Ok(true)) {
-                                Event::Ran(place, row)
+                                SchedulerEvent::RunDone(location, row)
                             } else {
-                                Event::NotRun(place, row)
+                                SchedulerEvent::RunFailed(location, row)
                             }
                         });
                     }
@@ -185,33 +191,33 @@ impl Shell<'_> {
         }
     }
 
-    /// The page of a look; none where nothing may run at present.
-    fn read(&mut self, place: &Place, look: &Look) -> Option<Page> {
+    /// Reads the page for a scan. Returns `None` if nothing may run at the moment.
+    fn read(&mut self, location: &WorkloadShard, scan: &TimerScan) -> Option<TimerPage> {
         let view = self.server.cluster.view();
-        if !view.workloads.contains_key(&*place.workload) {
-            // It is opened again when it is back, however soon that is.
-            self.workloads.remove(&*place.workload);
-            return Some(Page::default());
+        if !view.workloads.contains_key(&*location.workload) {
+            // The workload is opened again when it is redeployed, however soon that happens.
+            self.workloads.remove(&*location.workload);
+            return Some(TimerPage::default());
         }
-        let Some(state) = self.state(place.shard) else {
-            // And so is the shard.
-            self.is_behind |= self.shards.remove(&place.shard).is_some();
-            return Some(Page::default());
+        let Some(state) = self.state(location.shard) else {
+            // Likewise, the shard is opened again when it is served.
+            self.needs_open |= self.shards.remove(&location.shard).is_some();
+            return Some(TimerPage::default());
         };
-        let page = look.read(&WorkloadState::new(state, Arc::clone(&place.workload)), self.now());
+        let page = scan.read(&WorkloadState::new(state, Arc::clone(&location.workload)), self.now());
         if let Err(error) = &page {
-            tracing::warn!(shard = %place.shard, workload = &*place.workload, %error, "failed to read \
+            tracing::warn!(shard = %location.shard, workload = &*location.workload, %error, "failed to read \
                 timers");
         }
-        let may_run = !view.paused.contains(&*place.workload) && !view.is_full_here();
+        let may_run = !view.paused.contains(&*location.workload) && !view.is_local_disk_full();
         page.ok().filter(|page| may_run || page.firing.is_empty())
     }
 }
 
-/// Has a timer take its key's turn. Says whether its row tells by now what becomes of it.
-async fn fire(server: &NodeServer, place: &Place, row: &[u8]) -> bool {
+/// Runs a timer through its key's call queue. Returns whether the timer's row now reflects the outcome.
+async fn fire(server: &NodeServer, location: &WorkloadShard, row: &[u8]) -> bool {
     let view = server.cluster.view();
-    let Some(((_, timer), workload)) = due_row(row).zip(view.workloads.get(&*place.workload)) else {
+    let Some(((_, timer), workload)) = parse_due_row(row).zip(view.workloads.get(&*location.workload)) else {
         return false;
     };
     let request = GuestRequest {
@@ -221,25 +227,25 @@ async fn fire(server: &NodeServer, place: &Place, row: &[u8]) -> bool {
         body: Bytes::new(),
         http: None,
     };
-    let errand = match timer.name {
-        // Before the turn: no call waits for other nodes.
-        SOCKETS => match Box::pin(socket_ends::look(server, place, timer.key)).await {
-            Some(ends) => Errand::SocketEnds(Arc::new(ends)),
+    let kind = match timer.name {
+        // Contact the other nodes before entering the call queue, so that no call waits for them.
+        SOCKETS => match Box::pin(closed_sockets::find_closed(server, location, timer.key)).await {
+            Some(ends) => CallKind::SocketsClosed(Arc::new(ends)),
             None => return false,
         },
-        name => Errand::Timer(Arc::new(TimerTurn { name: name.to_owned(), act: TimerAct::Fire })),
+        name => CallKind::Timer(Arc::new(TimerCommand { name: name.to_owned(), act: TimerAction::Fire })),
     };
-    let taken = Taken {
+    let call_request = CallRequest {
         id: server.router.new_id(),
         workload: workload.name.clone(),
         key_from: None,
         request: Arc::new(request),
-        errand,
-        by: Identity::Node(view.this_node),
-        exchange: None,
-        room: None,
-        deadline: Instant::now() + holds_shard_max(&workload.on(place.shard)),
+        kind,
+        identity: Identity::Node(view.this_node),
+        bodies: None,
+        in_flight: None,
+        deadline: Instant::now() + call_duration_max(&workload.on_shard(location.shard)),
     };
-    let ended = server.router.run_here(place.shard, workload, &taken).await;
-    matches!(ended, Step::Done(Ok(answer)) if answer.said.is_ok())
+    let outcome = server.router.run_local(location.shard, workload, &call_request).await;
+    matches!(outcome, RouteStep::Done(Ok(answer)) if answer.result.is_ok())
 }

@@ -1,10 +1,10 @@
-//! Timers on this node: [`firing`] has them fire, as the [`agenda`](crate::calls::follow_up::agenda) says,
-//! [`listing`] tells people what there is and changes it, [`troubles`] says what needs somebody's attention,
-//! [`clock`] what time it is.
+//! Timers on this node. [`firing`] fires them according to the [timer
+//! queue](crate::calls::follow_up::agenda), [`listing`] lets operators list and change them, [`warnings`]
+//! reports problems that need attention, and [`clock`] tracks cluster time.
 //!
-//! What a timer's call does is in [`calls`](crate::calls): its turn is that of its key.
+//! A timer's call is executed in [`calls`](crate::calls), through its key's call queue.
 
 pub mod clock;
 pub mod firing;
 pub mod listing;
-pub mod troubles;
+pub mod warnings;

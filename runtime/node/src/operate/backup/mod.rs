@@ -1,12 +1,11 @@
-//! Reading the state of shards for a backup, in parts, while they are served.
+//! Reads shard state for a backup, in parts, while the shards keep serving.
 //!
-//! The owner of a shard freezes its state, waits until what it has frozen is committed, and hands it out part
-//! by part to whoever asks. That is a read like any other (rule 18): it comes after every write that was
-//! acknowledged before it was asked for. From then on it is a fixed point of the shard's log, so the shard
-//! may move or be written to: what was begun is still right. If the owner dies in the middle, the reader
-//! begins the shard anew.
+//! The owner snapshots the shard's state, waits until the snapshot is committed, and then returns it part by
+//! part. This is an ordinary read (rule 18): it sees every write that was acknowledged before the request.
+//! The snapshot is a fixed position in the shard's log, so it stays valid if the shard moves or is written
+//! to. If the owner dies midway, the reader restarts the shard.
 //!
-//! The way back is [`restore`], or [`restore_by_shard`] for clients of the first release.
+//! Backups are restored by [`restore`], or by [`restore_by_shard`] for clients of the first release.
 
 pub mod restore;
 pub mod restore_by_shard;
@@ -15,154 +14,146 @@ pub(crate) mod restored_rows;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use shardloom_objects::feed::is_of_feed;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, ReadShard, ShardPart, TransferRefusal};
+use shardloom_objects::feed::is_feed_row;
+use shardloom_protocol::peer::{PeerReply, PeerRequest, ReadShard, ShardPart, TransferError};
 use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader, StateRow};
 use shardloom_sharding::ids::{NodeId, ShardId};
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::frozen::FrozenShard;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::server::backup_reads::Reading;
+use crate::server::backup_reads::BackupRead;
 
-/// Shards whose state a node hands out at once: the log of each waits in memory meanwhile.
-const READINGS_MAX: usize = 8;
-/// Bytes of rows in one part: what is in memory at once, on two nodes.
+/// Maximum number of concurrent shard reads per node. Each one holds its shard's log in memory.
+const READS_MAX: usize = 8;
+/// Size of the rows in one part. A whole part is held in memory on two nodes.
 const PART_BYTES: usize = 1 << 20;
-/// How long a part may take, its commit and its way included.
+/// Timeout for one part, including the commit and the transfer.
 const PART_WAIT_MAX: Duration = Duration::from_secs(20);
-/// A reading of which no part was asked for so long is given up: its reader is gone, or too slow to be waited
-/// for.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Bytes of a shard's log that may wait in memory for one reading: a state that is read slowly while it is
-/// written to fast would fill it.
+/// A read is aborted if no part is requested for this long, because its reader is gone or too slow.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// Maximum size of the shard log held in memory for one read. Without a limit, a slow read of a write-heavy
+/// shard would exhaust memory.
 const WAITING_BYTES_MAX: u64 = 128 << 20;
-/// How often readings are looked for that nobody goes on with, or that cost too much.
-const READINGS_CHECK: Duration = Duration::from_secs(1);
-/// Workloads of names that begin like this are the server's own, and belong to no backup.
-pub const OWN_PREFIX: char = '.';
+/// Interval between checks for reads that are idle or use too much memory.
+const READ_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Prefix of the names of internal workloads, which are excluded from backups.
+pub const INTERNAL_PREFIX: char = '.';
 
-/// Gives up readings that nobody goes on with, or whose logs fill the memory until somebody does.
-pub async fn forget_silent(server: &NodeServer) {
+/// Periodically aborts reads that are idle or hold too much log in memory.
+pub async fn expire_reads(server: &NodeServer) {
     loop {
-        sleep(READINGS_CHECK).await;
-        let goes_on = |reading: &Reading| {
-            reading.heard.elapsed() < SILENCE_MAX && reading.state.waiting_bytes() <= WAITING_BYTES_MAX
+        sleep(READ_CHECK_INTERVAL).await;
+        let is_active = |reading: &BackupRead| {
+            reading.last_request.elapsed() < IDLE_MAX && reading.state.waiting_bytes() <= WAITING_BYTES_MAX
         };
-        server.backup_reads.lock().retain(|_, reading| goes_on(reading));
+        server.backup_reads.lock().retain(|_, reading| is_active(reading));
     }
 }
 
-/// Reads a part of the state of a shard that this node serves.
-///
-/// # Errors
-/// Nothing is kept then; the shard is to be begun anew.
-pub async fn read_here(server: &NodeServer, ask: ReadShard) -> Result<ShardPart, TransferRefusal> {
-    let (mut reading, mut bytes) = match ask.part {
-        0 => begin(server, ask.shard).await?,
-        // Out of the table meanwhile, so no two read the same.
+/// Reads one part of a shard that this node serves. On error the read is dropped, and the caller must restart
+/// the shard.
+pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<ShardPart, TransferError> {
+    let (mut reading, mut bytes) = match request.part {
+        0 => start_read(server, request.shard).await?,
+        // Remove the read from the table while it is in use, so that two requests cannot share it.
         part => {
-            let found = server.backup_reads.lock().remove(&ask.transfer);
+            let found = server.backup_reads.lock().remove(&request.transfer);
             let found = found.filter(|reading| reading.next.0 == part);
-            let lost = || TransferRefusal::Refused("the shard transfer was aborted: start it again".into());
+            let lost = || TransferError::Refused("the shard transfer was aborted: start it again".into());
             (found.ok_or_else(lost)?, BytesMut::new())
         }
     };
     let waiting_bytes = reading.state.waiting_bytes();
     if waiting_bytes > WAITING_BYTES_MAX {
-        tracing::warn!(shard = %ask.shard, waiting_bytes,
+        tracing::warn!(shard = %request.shard, waiting_bytes,
             "shard backup aborted: writes are outpacing it");
-        return Err(TransferRefusal::Busy);
+        return Err(TransferError::Busy);
     }
     let rows = read_rows(&reading.state, &reading.next.1).await?;
-    let failed = |error: &dyn std::fmt::Display| TransferRefusal::Failed(error.to_string());
-    let Some(after) = rows.last().map(|row| shardloom_objects::rows::after(&row.key)) else {
-        bytes.put(reading.encoder.end());
+    let failed = |error: &dyn std::fmt::Display| TransferError::Failed(error.to_string());
+    let Some(after) = rows.last().map(|row| shardloom_objects::rows::next_key(&row.key)) else {
+        bytes.put(reading.encoder.finish());
         return Ok(ShardPart { bytes: bytes.freeze(), last: true });
     };
-    let is_kept = |row: &StateRow| !is_own(row) && !row.split_key().is_ok_and(|(_, key)| is_of_feed(&key));
-    let of_guests: Vec<StateRow> = rows.into_iter().filter(is_kept).collect();
-    bytes.put(reading.encoder.rows(&of_guests).map_err(|error| failed(&error))?);
-    reading.next = (ask.part + 1, after);
-    reading.heard = Instant::now();
-    server.backup_reads.lock().insert(ask.transfer, reading);
+    let is_included =
+        |row: &StateRow| !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key));
+    let workload_rows: Vec<StateRow> = rows.into_iter().filter(is_included).collect();
+    bytes.put(reading.encoder.rows(&workload_rows).map_err(|error| failed(&error))?);
+    reading.next = (request.part + 1, after);
+    reading.last_request = Instant::now();
+    server.backup_reads.lock().insert(request.transfer, reading);
     Ok(ShardPart { bytes: bytes.freeze(), last: false })
 }
 
-/// Whether a row is the server's own.
-pub fn is_own(row: &StateRow) -> bool {
-    row.split_key().is_ok_and(|(workload, _)| workload.starts_with(OWN_PREFIX))
+/// Returns whether a row belongs to an internal workload.
+pub fn is_internal(row: &StateRow) -> bool {
+    row.split_key().is_ok_and(|(workload, _)| workload.starts_with(INTERNAL_PREFIX))
 }
 
-async fn read_rows(state: &FrozenShard, start: &Bytes) -> Result<Vec<StateRow>, TransferRefusal> {
+async fn read_rows(state: &FrozenShard, start: &Bytes) -> Result<Vec<StateRow>, TransferError> {
     let rows = state.read(start.clone(), PART_BYTES).await;
-    rows.map_err(|error| TransferRefusal::Failed(error.to_string()))
+    rows.map_err(|error| TransferError::Failed(error.to_string()))
 }
 
-async fn begin(server: &NodeServer, shard: ShardId) -> Result<(Reading, BytesMut), TransferRefusal> {
-    if server.backup_reads.lock().len() >= READINGS_MAX {
-        return Err(TransferRefusal::Busy);
+async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, BytesMut), TransferError> {
+    if server.backup_reads.lock().len() >= READS_MAX {
+        return Err(TransferError::Busy);
     }
-    let permit = server.cluster.enter(shard).map_err(|_| TransferRefusal::NotServed)?;
-    let state = server.cluster.state(shard, permit.epoch()).ok_or(TransferRefusal::NotServed)?;
-    let frozen = state.freeze().await.map_err(|_| TransferRefusal::NotServed)?;
+    let permit = server.cluster.enter(shard).map_err(|_| TransferError::NotServed)?;
+    let state = server.cluster.state(shard, permit.epoch()).ok_or(TransferError::NotServed)?;
+    let frozen = state.freeze().await.map_err(|_| TransferError::NotServed)?;
     state.await_commit(frozen.tail().position).await?;
-    if !permit.may_answer() {
-        return Err(TransferRefusal::NotServed);
+    if !permit.may_reply() {
+        return Err(TransferError::NotServed);
     }
     let mut encoder = ShardFileEncoder::default();
     let header = encoder.header(&ShardFileHeader { shard, tail: frozen.tail() });
     let next = (1, Bytes::new());
-    Ok((Reading { state: frozen, encoder, next, heard: Instant::now() }, BytesMut::from(&header[..])))
+    Ok((
+        BackupRead { state: frozen, encoder, next, last_request: Instant::now() },
+        BytesMut::from(&header[..]),
+    ))
 }
 
-/// A shard's state on its way through this node, from whoever owns the shard.
+/// Reader that streams a shard's state from its owner through this node.
 #[derive(Debug)]
-pub struct Passage {
+pub struct ShardReader {
     owner: NodeId,
-    ask: ReadShard,
+    request: ReadShard,
 }
 
-impl Passage {
-    /// Begins to read a shard; the first part comes with it.
-    ///
-    /// # Errors
-    /// Its owner is unknown, or does not begin.
-    pub async fn begin(server: &NodeServer, shard: ShardId) -> Result<(Passage, ShardPart), Problem> {
+impl ShardReader {
+    /// Starts reading a shard, and returns the reader together with the first part.
+    pub async fn start(server: &NodeServer, shard: ShardId) -> Result<(ShardReader, ShardPart), Problem> {
         let owner = owner(server, shard)?;
         let transfer = getrandom::u64();
         let transfer = transfer.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-        let mut passage = Passage { owner, ask: ReadShard { shard, transfer, part: 0 } };
-        let first = passage.next(server).await?;
-        Ok((passage, first))
+        let mut reader = ShardReader { owner, request: ReadShard { shard, transfer, part: 0 } };
+        let first = reader.next(server).await?;
+        Ok((reader, first))
     }
 
-    /// The next part.
-    ///
-    /// # Errors
-    /// It is not to be had any more: the shard is to be begun anew.
+    /// Reads the next part. After an error, the caller must restart the shard.
     pub async fn next(&mut self, server: &NodeServer) -> Result<ShardPart, Problem> {
-        let ask = self.ask.clone();
-        self.ask.part += 1;
+        let read_request = self.request.clone();
+        self.request.part += 1;
         let read = match self.owner == server.cluster.view().this_node {
-            true => read_here(server, ask).await,
-            false => match request(server, self.owner, &PeerRequest::ReadShard(ask)).await? {
+            true => read_local(server, read_request).await,
+            false => match request(server, self.owner, &PeerRequest::ReadShard(read_request)).await? {
                 PeerReply::ReadShard(read) => read,
-                other => Err(TransferRefusal::Failed(format!(
-                    "unexpected reply from the shard's owner: {other:?}"
-                ))),
+                other => {
+                    Err(TransferError::Failed(format!("unexpected reply from the shard's owner: {other:?}")))
+                }
             },
         };
-        read.map_err(|refusal| problem(self.ask.shard, refusal))
+        read.map_err(|rejection| to_problem(self.request.shard, rejection))
     }
 }
 
-/// The owner of a shard by this node's view.
-///
-/// # Errors
-/// There is no such shard, or it has none.
+/// Returns a shard's owner according to this node's view.
 pub fn owner(server: &NodeServer, shard: ShardId) -> Result<NodeId, Problem> {
     let view = server.cluster.view();
     if shard.0 >= view.shard_count() {
@@ -173,10 +164,7 @@ pub fn owner(server: &NodeServer, shard: ShardId) -> Result<NodeId, Problem> {
     view.map.owner(shard).ok_or_else(unowned)
 }
 
-/// Asks a shard's owner something that may be asked again.
-///
-/// # Errors
-/// No answer came.
+/// Sends an idempotent request to a shard's owner.
 pub async fn request(
     server: &NodeServer,
     owner: NodeId,
@@ -187,20 +175,20 @@ pub async fn request(
     };
     let body = request.encode().map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let deadline = Instant::now() + PART_WAIT_MAX;
-    let reply = server.cluster.request(owner, Class::Bulk, body, deadline).await;
+    let reply = server.cluster.request(owner, TrafficClass::Bulk, body, deadline).await;
     PeerReply::decode(&reply.map_err(|error| lost(&error))?).map_err(|error| lost(&error))
 }
 
-/// A refusal of the owner as an error for the caller.
-pub fn problem(shard: ShardId, refusal: TransferRefusal) -> Problem {
-    match refusal {
-        TransferRefusal::NotServed => {
+/// Converts the owner's rejection into an error for the caller.
+pub fn to_problem(shard: ShardId, rejection: TransferError) -> Problem {
+    match rejection {
+        TransferError::NotServed => {
             Problem::new(Code::Resharding, format!("shard {shard} is moving to a new owner"))
         }
-        TransferRefusal::Busy => {
+        TransferError::Busy => {
             Problem::new(Code::Overloaded, "too many shards are being backed up: try again later")
         }
-        TransferRefusal::Refused(reason) => Problem::new(Code::Refused, reason),
-        TransferRefusal::Failed(reason) => Problem::new(Code::Internal, reason),
+        TransferError::Refused(reason) => Problem::new(Code::Refused, reason),
+        TransferError::Failed(reason) => Problem::new(Code::Internal, reason),
     }
 }

@@ -1,23 +1,23 @@
-//! Restoring a backup: what was deployed through the control log, rows through the logs of the shards.
+//! Restores a backup. Workloads are restored through the control log, and rows through the shard logs.
 //!
-//! Rows are written only while the control log says that their restore is under way. Until it ends none of
-//! its workloads is called, so that no call sees half a state, and then all run at once. Whoever is
-//! interrupted begins again: what is there already is written over with the same.
+//! Rows are written only while the control log lists their restore as in progress. The restored workloads
+//! receive no calls until the restore ends, so no call sees partial state. They then all start at once. An
+//! interrupted client starts again, which overwrites existing rows with the same values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shardloom_api::restore::Begin;
 use shardloom_control::operations::{AdminStep, FirstStep};
-use shardloom_control::{ControlCommand, Level, Restore, RestoreChange};
+use shardloom_control::{ControlCommand, FormatLevel, Restore, RestoreChange};
 use shardloom_protocol::batch::WORKLOAD_BYTES_MAX;
-use shardloom_protocol::kept::KeptName;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, RestoreRows, TransferRefusal};
+use shardloom_protocol::peer::{PeerReply, PeerRequest, RestoreRows, TransferError};
+use shardloom_protocol::saved::SavedName;
 use tokio::time::Instant;
 
-use super::OWN_PREFIX;
-use super::restored_rows::{Restored, batches};
-use crate::access::AllowedAct;
+use super::INTERNAL_PREFIX;
+use super::restored_rows::{RestoreWriter, to_batches};
+use crate::access::AuthorizedAction;
 use crate::cluster::builds;
 use crate::operate::state::deletion;
 use crate::operate::{backup, deploy, operations};
@@ -25,32 +25,32 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// The level of formats from which on the control log knows restores.
-const LEVEL: Level = Level(4);
-/// And those of some names beside others.
-const PARTIAL_SINCE: Level = Level(9);
-/// How long to wait for the first of them: a cluster that has just been made comes to it within seconds.
+/// First format level at which the control log supports restores.
+const RESTORE_SINCE: FormatLevel = FormatLevel(4);
+/// First format level that supports restoring individual workloads alongside existing ones.
+const PARTIAL_SINCE: FormatLevel = FormatLevel(9);
+/// How long to wait for [`RESTORE_SINCE`]. A new cluster reaches it within seconds.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(20);
-/// How long an owner may be behind the node that has begun a restore.
+/// How long an owner waits to apply the control log entry that started the restore.
 const APPLIED_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Begins the restore of a backup, or goes on with it; says by which number it goes. Where there are names,
-/// it is of those alone, and they are tried before anything of theirs is deleted.
-///
-/// # Errors
-/// Something is in the way, or another backup is being restored.
-pub async fn begin(server: &NodeServer, by: &AllowedAct, request: Begin) -> Result<u64, Problem> {
+/// Starts or resumes the restore of a backup, and returns the restore's number. If the request lists
+/// workloads, only those are restored, and they are validated before any of their state is deleted.
+pub async fn begin(server: &NodeServer, by: &AuthorizedAction, request: Begin) -> Result<u64, Problem> {
     let Begin { backup, only, undeployed_after, invocation, operation } = request;
-    let names: BTreeMap<String, KeptName> = only.into_iter().map(|(name, kept)| (name, kept.0)).collect();
+    let names: BTreeMap<String, SavedName> = only.into_iter().map(|(name, saved)| (name, saved.0)).collect();
     if names.is_empty() {
-        server.cluster.view_when(|view| view.formats >= LEVEL, Instant::now() + LEVEL_WAIT_MAX).await;
+        server
+            .cluster
+            .view_when(|view| view.format_level >= RESTORE_SINCE, Instant::now() + LEVEL_WAIT_MAX)
+            .await;
     } else {
-        let is_reached = builds::reaches(&server.cluster, PARTIAL_SINCE).await;
-        is_reached.map_err(|words| {
-            Problem::new(Code::Refused, format!("cannot restore individual workloads: {words}"))
+        let is_reached = builds::wait_for_level(&server.cluster, PARTIAL_SINCE).await;
+        is_reached.map_err(|message| {
+            Problem::new(Code::Refused, format!("cannot restore individual workloads: {message}"))
         })?;
-        for (name, kept) in &names {
-            try_name(server, name, kept).await?;
+        for (name, saved) in &names {
+            validate_name(server, name, saved).await?;
         }
     }
     let command = if let Some(operation) = operation {
@@ -67,108 +67,97 @@ pub async fn begin(server: &NodeServer, by: &AllowedAct, request: Begin) -> Resu
     };
     server.cluster.write_everywhere(by, command).await?;
     let view = server.cluster.view();
-    let under_way = view.restores.under_way.as_ref().filter(|restore| restore.backup == backup);
-    let over = || Problem::new(Code::Refused, "another client has already finished or aborted this restore");
-    under_way.map(|restore| restore.number).ok_or_else(over)
+    let in_progress = view.restores.under_way.as_ref().filter(|restore| restore.backup == backup);
+    let already_ended =
+        || Problem::new(Code::Refused, "another client has already finished or aborted this restore");
+    in_progress.map(|restore| restore.number).ok_or_else(already_ended)
 }
 
-/// Notes what the backup knows of a name. A workload that was deployed is tried on all nodes first.
-///
-/// # Errors
-/// It would not run here as it did; or the restore is over.
-pub async fn note(
+/// Records the backup's entry for a workload name. A workload that was deployed is first validated on all
+/// nodes. Fails if it would not run here as it did before, or if the restore has ended.
+pub async fn record_name(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     restore: u64,
-    (name, kept): (String, KeptName),
+    (name, saved): (String, SavedName),
 ) -> Result<(), Problem> {
-    try_name(server, &name, &kept).await?;
-    write(server, by, RestoreChange::Name { restore, name, kept }).await.map(drop)
+    validate_name(server, &name, &saved).await?;
+    write(server, by, RestoreChange::Name { restore, name, kept: saved }).await.map(drop)
 }
 
-async fn try_name(server: &NodeServer, name: &str, kept: &KeptName) -> Result<(), Problem> {
-    if name.is_empty() || name.len() > WORKLOAD_BYTES_MAX || name.starts_with(OWN_PREFIX) {
+async fn validate_name(server: &NodeServer, name: &str, saved: &SavedName) -> Result<(), Problem> {
+    if name.is_empty() || name.len() > WORKLOAD_BYTES_MAX || name.starts_with(INTERNAL_PREFIX) {
         return Err(Problem::new(Code::BadRequest, format!("invalid workload name {name:?}")));
     }
-    if let KeptName::Deployed(workload) = kept {
+    if let SavedName::Deployed(workload) = saved {
         for version in workload.running() {
-            deploy::try_everywhere(server, name, &version.spec).await?;
+            deploy::validate_everywhere(server, name, &version.spec).await?;
         }
     }
     Ok(())
 }
 
-/// Has all that was deployed run: to be said once every row is there. It can be said again.
-///
-/// # Errors
-/// The restore was given up.
-pub async fn end(server: &NodeServer, by: &AllowedAct, restore: u64) -> Result<(), Problem> {
+/// Ends the restore and starts the restored workloads. Call this after all rows are written. Idempotent, but
+/// fails if the restore was aborted.
+pub async fn end(server: &NodeServer, by: &AuthorizedAction, restore: u64) -> Result<(), Problem> {
     write(server, by, RestoreChange::End { restore }).await.map(drop)
 }
 
-/// Gives up the restore that is under way: from that entry on, what it has brought is nobody's. Says how many
-/// rows were removed.
-///
-/// # Errors
-/// There is none; or rows are left, which nobody sees.
-pub async fn give_up(server: &NodeServer, by: &AllowedAct) -> Result<u64, Problem> {
+/// Aborts the restore in progress, and returns the number of rows removed. The restored rows become invisible
+/// with the abort's log entry, so any that remain after an error are never seen.
+pub async fn abort(server: &NodeServer, by: &AuthorizedAction) -> Result<u64, Problem> {
     let view = server.cluster.view();
     let none = || Problem::new(Code::Refused, "nothing to abort: no restore is in progress");
     let Restore { number, names, .. } = view.restores.under_way.as_ref().ok_or_else(none)?;
-    let given_up = write(server, by, RestoreChange::GiveUp { restore: *number }).await?;
+    let abort_index = write(server, by, RestoreChange::GiveUp { restore: *number }).await?;
     let mut rows = 0;
     for name in names.keys() {
-        rows += deletion::remove(server, name, given_up).await?;
+        rows += deletion::remove(server, name, abort_index).await?;
     }
     Ok(rows)
 }
 
-/// Says at which index of the control log the change has taken effect.
-async fn write(server: &NodeServer, by: &AllowedAct, change: RestoreChange) -> Result<u64, Problem> {
+/// Writes a change to the control log, and returns the index at which it took effect.
+async fn write(server: &NodeServer, by: &AuthorizedAction, change: RestoreChange) -> Result<u64, Problem> {
     Ok(server.cluster.write_everywhere(by, ControlCommand::Restore(Box::new(change))).await?.index)
 }
 
-/// Writes rows through this node, wherever the shard's owner is. It can be done again.
-///
-/// # Errors
-/// Some of them may be written.
-pub async fn rows(server: &NodeServer, rows: RestoreRows) -> Result<(), Problem> {
+/// Writes rows to a shard, forwarding them to its owner if necessary. Idempotent. After an error, some of the
+/// rows may have been written.
+pub async fn write_rows(server: &NodeServer, rows: RestoreRows) -> Result<(), Problem> {
     let (shard, owner) = (rows.shard, backup::owner(server, rows.shard)?);
     let written = match owner == server.cluster.view().this_node {
-        true => rows_here(server, rows).await,
+        true => write_rows_local(server, rows).await,
         false => match backup::request(server, owner, &PeerRequest::RestoreRows(rows)).await? {
             PeerReply::RestoredRows(written) => written,
             other => {
-                Err(TransferRefusal::Failed(format!("unexpected reply from the shard's owner: {other:?}")))
+                Err(TransferError::Failed(format!("unexpected reply from the shard's owner: {other:?}")))
             }
         },
     };
-    written.map_err(|refusal| backup::problem(shard, refusal))
+    written.map_err(|rejection| backup::to_problem(shard, rejection))
 }
 
-/// Writes rows into a shard that this node serves.
-///
-/// # Errors
-/// As [`rows`].
-pub async fn rows_here(server: &NodeServer, rows: RestoreRows) -> Result<(), TransferRefusal> {
+/// Writes rows to a shard that this node serves. After an error, some of them may have been written.
+pub async fn write_rows_local(server: &NodeServer, rows: RestoreRows) -> Result<(), TransferError> {
     let RestoreRows { shard, restore, rows } = rows;
-    let batches = batches(rows)?;
+    let batches = to_batches(rows)?;
     server.cluster.view_when(|view| view.applied >= restore, Instant::now() + APPLIED_WAIT_MAX).await;
     let names: BTreeSet<String> = batches.iter().map(|batch| batch.workload.clone()).collect();
-    let under_way = |view: &View| {
-        view.restores.of(restore).map_err(|refused| refused.to_string())?;
+    let in_progress = |view: &View| {
+        view.restores.running(restore).map_err(|rejection| rejection.to_string())?;
         let other = names.iter().find(|name| !view.restores.holds(name));
         other.map_or(Ok(()), |name| Err(format!("{name} is not part of this restore")))
     };
-    Restored::enter(server, shard)?.write(batches, under_way).await
+    RestoreWriter::enter(server, shard)?.write(batches, in_progress).await
 }
 
-/// What to know of a restore that is under way: it may be forgotten half done.
+/// Returns a warning if a restore is in progress, because it may have been abandoned halfway.
 pub fn warning(view: &View) -> Option<String> {
     let restore = view.restores.under_way.as_ref()?;
     if let Some(operation) = view.operations.running().find(|one| one.restore() == Some(restore.number)) {
         // A conversion has its own warning.
-        return (operation.id == restore.number).then(|| operation.locked().to_string());
+        return (operation.id == restore.number).then(|| operation.locked_error().to_string());
     }
     if view.restores.is_partial() {
         let names: Vec<&str> = restore.names.keys().map(String::as_str).collect();

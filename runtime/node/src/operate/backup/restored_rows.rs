@@ -1,113 +1,105 @@
-//! Rows that come back into the state of a shard, as ordinary batches of its owner.
+//! Writes restored rows to a shard as ordinary batches of its owner.
 //!
-//! The owner looks at whether they may be written after it has noted where the log ends, and writes only if
-//! it still ends there. A call runs only where its workload is known, so no write of a call comes before a
-//! row that is restored.
+//! The owner records the end of the log, then checks that the rows may be written, and writes them only if
+//! the log has not grown since. A call runs only on a node that knows its workload, so no call's write can
+//! precede a restored row.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use shardloom_cluster::shards::serving::CallPermit;
-use shardloom_control::Level;
+use shardloom_control::FormatLevel;
 use shardloom_objects::rows;
 use shardloom_protocol::batch::{Change, WriteBatch};
-use shardloom_protocol::peer::TransferRefusal;
+use shardloom_protocol::peer::TransferError;
 use shardloom_protocol::shard_file::decode_rows;
 use shardloom_sharding::ids::{Position, ShardId};
 
-use super::OWN_PREFIX;
-use crate::cluster::state::{NotWritten, ShardState, batch};
+use super::INTERNAL_PREFIX;
+use crate::cluster::state::{ShardState, ShardWriteError, batch};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Bytes of rows in one batch: well within what a log takes.
+/// Size of the rows in one batch, well below the log's limit.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A shard that this node serves, and that is restored.
-pub(crate) struct Restored<'a> {
+/// Writer of restored rows for a shard that this node serves.
+pub(crate) struct RestoreWriter<'a> {
     server: &'a NodeServer,
     shard: ShardId,
     permit: CallPermit,
-    /// Its state.
     pub(crate) state: Arc<ShardState>,
 }
 
-impl<'a> Restored<'a> {
-    /// The shard, while this node serves it.
-    ///
-    /// # Errors
-    /// It does not.
-    pub(crate) fn enter(server: &'a NodeServer, shard: ShardId) -> Result<Restored<'a>, TransferRefusal> {
-        let permit = server.cluster.enter(shard).map_err(|_| TransferRefusal::NotServed)?;
-        let state = server.cluster.state(shard, permit.epoch()).ok_or(TransferRefusal::NotServed)?;
-        Ok(Restored { server, shard, permit, state })
+impl<'a> RestoreWriter<'a> {
+    /// Returns a writer for the shard. Fails if this node does not serve it.
+    pub(crate) fn enter(server: &'a NodeServer, shard: ShardId) -> Result<RestoreWriter<'a>, TransferError> {
+        let permit = server.cluster.enter(shard).map_err(|_| TransferError::NotServed)?;
+        let state = server.cluster.state(shard, permit.epoch()).ok_or(TransferError::NotServed)?;
+        Ok(RestoreWriter { server, shard, permit, state })
     }
 
-    /// Writes batches for as long as `may` finds no reason against it, and waits until a quorum has them.
-    ///
-    /// # Errors
-    /// Some of them may be written.
+    /// Writes the batches, calling `check` before each one, and waits until a quorum has them. After an
+    /// error, some batches may have been written.
     pub(crate) async fn write(
         &self,
         batches: impl IntoIterator<Item = WriteBatch>,
-        may: impl Fn(&View) -> Result<(), String>,
-    ) -> Result<(), TransferRefusal> {
+        check: impl Fn(&View) -> Result<(), String>,
+    ) -> Result<(), TransferError> {
         for batch in batches {
-            is_known(&batch, self.server.cluster.view().formats)?;
+            check_format_level(&batch, self.server.cluster.view().format_level)?;
             loop {
-                // In this order; see above.
+                // The order matters: see the module doc.
                 let last = self.state.last();
-                may(&self.server.cluster.view()).map_err(TransferRefusal::Refused)?;
+                check(&self.server.cluster.view()).map_err(TransferError::Refused)?;
                 // Earlier calls may have cached that there are no expiring or large values.
-                if let Some(opened) = self.server.router.opened(self.shard, &batch.workload) {
+                if let Some(opened) = self.server.router.state_handle(self.shard, &batch.workload) {
                     opened.invalidate();
                 }
                 match self.state.write_when(&batch, &|newest| newest == last).await {
                     Ok(_) => break,
                     // Another workload wrote on this shard, or the database is behind.
-                    Err(NotWritten::Overtaken | NotWritten::Busy(_)) => tokio::task::yield_now().await,
-                    Err(NotWritten::NotServed) => return Err(TransferRefusal::NotServed),
-                    Err(error) => return Err(TransferRefusal::Failed(error.to_string())),
+                    Err(ShardWriteError::Conflict | ShardWriteError::Busy(_)) => {
+                        tokio::task::yield_now().await
+                    }
+                    Err(ShardWriteError::NotServed) => return Err(TransferError::NotServed),
+                    Err(error) => return Err(TransferError::Failed(error.to_string())),
                 }
             }
         }
-        self.settled().await
+        self.wait_committed().await
     }
 
-    /// Returns once all that an answer rests on is committed.
-    ///
-    /// # Errors
-    /// The shard is not served any more.
-    pub(crate) async fn settled(&self) -> Result<(), TransferRefusal> {
+    /// Waits until every write that the reply depends on is committed. Fails if the shard is no longer
+    /// served.
+    pub(crate) async fn wait_committed(&self) -> Result<(), TransferError> {
         let last: Position = self.state.last();
         self.state.await_commit(last).await?;
-        if self.permit.may_answer() { Ok(()) } else { Err(TransferRefusal::NotServed) }
+        if self.permit.may_reply() { Ok(()) } else { Err(TransferError::NotServed) }
     }
 }
 
-/// Refuses rows that some member would not keep right.
-fn is_known(batch: &WriteBatch, formats: Level) -> Result<(), TransferRefusal> {
+/// Rejects rows that need a higher format level than all members support.
+fn check_format_level(batch: &WriteBatch, formats: FormatLevel) -> Result<(), TransferError> {
     let levels = batch.changes.iter().filter_map(|change| rows::level(&change.key));
     let Some(needed) = levels.max().filter(|needed| *needed > formats.0) else { return Ok(()) };
-    Err(TransferRefusal::Refused(format!(
+    Err(TransferError::Refused(format!(
         "the state of {} requires format level {needed}, but this cluster is at level {}: upgrade all nodes \
          and run the restore again",
         batch.workload, formats.0
     )))
 }
 
-/// Rows as batches: each of one workload, and of bounded size.
-///
-/// # Errors
-/// They are no rows of workloads.
-pub(crate) fn batches(rows: Bytes) -> Result<Vec<WriteBatch>, TransferRefusal> {
-    let refused = |error: &dyn std::fmt::Display| TransferRefusal::Refused(error.to_string());
+/// Splits encoded rows into size-limited batches of one workload each. Fails on malformed rows and on rows of
+/// internal workloads.
+pub(crate) fn to_batches(rows: Bytes) -> Result<Vec<WriteBatch>, TransferError> {
+    let reject = |error: &dyn std::fmt::Display| TransferError::Refused(error.to_string());
     let mut batches: Vec<WriteBatch> = Vec::new();
     let mut bytes = 0;
-    for row in decode_rows(rows).map_err(|error| refused(&error))? {
-        let (workload, key) = row.split_key().map_err(|error| refused(&error))?;
-        if workload.is_empty() || workload.starts_with(OWN_PREFIX) {
-            return Err(TransferRefusal::Refused(format!("invalid workload name {workload:?}")));
+    for row in decode_rows(rows).map_err(|error| reject(&error))? {
+        let (workload, key) = row.split_key().map_err(|error| reject(&error))?;
+        if workload.is_empty() || workload.starts_with(INTERNAL_PREFIX) {
+            return Err(TransferError::Refused(format!("invalid workload name {workload:?}")));
         }
         let row_bytes = key.len() + row.value.len();
         let change = Change { key, value: Some(row.value.clone()) };
@@ -140,29 +132,29 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_holds_rows_of_one_workload_and_is_of_bounded_size() {
+    fn batches_split_by_workload_and_size() {
         let rows = rows(&[(b"\x01aX", 1), (b"\x01aY", 1), (b"\x01bX", BATCH_BYTES), (b"\x01bY", 1)]);
-        let batches = batches(rows).unwrap();
+        let batches = to_batches(rows).unwrap();
         let found: Vec<(&str, usize)> =
             batches.iter().map(|batch| (&batch.workload[..], batch.changes.len())).collect();
         assert_eq!(found, [("a", 2), ("b", 1), ("b", 1)]);
     }
 
     #[test]
-    fn rows_of_the_server_itself_are_not_taken() {
-        assert!(batches(rows(&[(b"\x08.restoremark", 33)])).is_err());
-        assert!(batches(rows(&[(b"\x09short", 1)])).is_err());
+    fn rejects_internal_and_malformed_rows() {
+        assert!(to_batches(rows(&[(b"\x08.restoremark", 33)])).is_err());
+        assert!(to_batches(rows(&[(b"\x09short", 1)])).is_err());
     }
 
     #[test]
-    fn parts_of_values_are_not_taken_while_a_member_does_not_know_them() {
-        let batch = &batches(rows(&[(b"\x01w\0photo", 0), (b"\x01w\x0f\x03\0photo", 20)])).unwrap()[0];
-        assert_eq!([6, 7].map(|level| is_known(batch, Level(level)).is_ok()), [false, true]);
+    fn value_parts_require_level_7() {
+        let batch = &to_batches(rows(&[(b"\x01w\0photo", 0), (b"\x01w\x0f\x03\0photo", 20)])).unwrap()[0];
+        assert_eq!([6, 7].map(|level| check_format_level(batch, FormatLevel(level)).is_ok()), [false, true]);
     }
 
     #[test]
-    fn nor_is_the_row_that_says_what_has_expired() {
-        let batch = &batches(rows(&[(b"\x01w\x0f\x05ada", 20)])).unwrap()[0];
-        assert_eq!([8, 9].map(|level| is_known(batch, Level(level)).is_ok()), [false, true]);
+    fn expiry_row_requires_level_9() {
+        let batch = &to_batches(rows(&[(b"\x01w\x0f\x05ada", 20)])).unwrap()[0];
+        assert_eq!([8, 9].map(|level| check_format_level(batch, FormatLevel(level)).is_ok()), [false, true]);
     }
 }

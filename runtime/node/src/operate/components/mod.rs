@@ -1,4 +1,4 @@
-//! Which components a node keeps: it fetches the `wanted` ones, and removes the [`unused`] ones.
+//! Maintains a node's stored components: fetches the `required` ones and removes the [`unused`] ones.
 
+pub(crate) mod required;
 pub mod unused;
-pub(crate) mod wanted;

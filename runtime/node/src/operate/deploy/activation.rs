@@ -6,20 +6,19 @@
 use shardloom_control::Labels;
 use shardloom_protocol::workload::WorkloadSpec;
 
-use crate::access::AllowedAct;
-use crate::operate::state::survey;
+use crate::access::AuthorizedAction;
+use crate::operate::state::usage;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
 /// Checks that `by` may run `spec` under `name`, with these required labels.
 ///
-/// # Errors
-/// `forbidden` if the version reaches beyond the caller's token. `refused` if one of its hosts is taken, or
-/// if it would look for stored keys on other shards.
+/// Fails with `forbidden` if the version exceeds the caller's token. Fails with `refused` if one of its
+/// hostnames is taken, or if it would map stored keys to other shards.
 pub async fn check(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     view: &View,
     name: &str,
     spec: &WorkloadSpec,
@@ -28,9 +27,9 @@ pub async fn check(
     let none = Labels::new();
     let current_labels = view.required_labels.get(name).unwrap_or(&none);
     let current = view.workloads.get(name).map(|current| (&current.spec, current_labels));
-    by.may_ask(current, (spec, labels))?;
+    by.check_deploy_options(current, (spec, labels))?;
     check_hosts(server, name, spec)?;
-    survey::may_place_keys(server, name, spec).await
+    usage::check_placement(server, name, spec).await
 }
 
 /// Checks that no host of `spec` belongs to another workload, a node or the dashboard.
@@ -39,12 +38,12 @@ pub(super) fn check_hosts(server: &NodeServer, name: &str, spec: &WorkloadSpec) 
     for host in spec.hosts.iter().map(|host| host.as_str()) {
         let detail = if let Some(other) = view.hosts.get(host).filter(|other| *other != name) {
             format!("hostname {host} is in use by {other}: redeploy that workload without this --host first")
-        } else if let Some(node) = view.member_at(host) {
+        } else if let Some(node) = view.member_with_host(host) {
             format!(
                 "{host} is the address of node {node}, and serves its health checks, API and dashboard. \
                  Choose another --host for {name}, and point that hostname at the nodes"
             )
-        } else if server.admin.has_name(host) {
+        } else if server.admin.is_reserved_host(host) {
             format!("{host} is the dashboard's hostname: choose another --host for {name}")
         } else {
             continue;

@@ -1,30 +1,29 @@
-//! What sets a version of a workload apart from the one that it follows, setting by setting: a deploy says
-//! everything anew, so whatever it leaves out is gone.
+//! Compares a workload version with its predecessor, setting by setting. A deploy specifies every setting, so
+//! omitted ones are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use shardloom_api::workloads::{Difference, SettingChange};
 use shardloom_control::Labels;
-use shardloom_protocol::workload::{Bodies, Reuse, WorkloadSpec};
+use shardloom_protocol::workload::{BodyMode, InstanceReuse, WorkloadSpec};
 
-/// The value of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Setting {
-    Open(String),
+enum SettingValue {
+    Plain(String),
     Secret(String),
 }
 
-impl Setting {
-    fn shown(&self) -> Option<String> {
+impl SettingValue {
+    fn visible_value(&self) -> Option<String> {
         match self {
-            Setting::Open(value) => Some(value.clone()),
-            Setting::Secret(_) => None,
+            SettingValue::Plain(value) => Some(value.clone()),
+            SettingValue::Secret(_) => None,
         }
     }
 }
 
-/// In what a version and its labels differ from those before, by name.
+/// Returns the differences between two versions and their labels, sorted by setting name.
 pub fn differences(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Labels)) -> Vec<Difference> {
     let (before, after) = (settings(before), settings(after));
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
@@ -36,51 +35,50 @@ pub fn differences(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Lab
             (old, new) if old != new => SettingChange::Changed,
             _ => return None,
         };
-        let shown = |setting: Option<&Setting>| setting.and_then(Setting::shown);
-        Some(Difference { setting: name.clone(), change, before: shown(old), after: shown(new) })
+        let visible = |setting: Option<&SettingValue>| setting.and_then(SettingValue::visible_value);
+        Some(Difference { setting: name.clone(), change, before: visible(old), after: visible(new) })
     });
     differs.collect()
 }
 
-/// All that is set, by name.
-fn settings((spec, labels): (&WorkloadSpec, &Labels)) -> BTreeMap<String, Setting> {
+/// Returns all settings by name.
+fn settings((spec, labels): (&WorkloadSpec, &Labels)) -> BTreeMap<String, SettingValue> {
     let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec;
-    let mut all = BTreeMap::from([("component".to_owned(), Setting::Open(component.to_string()))]);
-    let mut open = |name: String, value: String| drop(all.insert(name, Setting::Open(value)));
+    let mut all = BTreeMap::from([("component".to_owned(), SettingValue::Plain(component.to_string()))]);
+    let mut insert = |name: String, value: String| drop(all.insert(name, SettingValue::Plain(value)));
     if let Some(function) = shard_function {
-        open("shard-function".into(), function.to_string());
+        insert("shard-function".into(), function.to_string());
     }
     for setting in spec.settings() {
         match setting.flag {
-            flag if setting.may_repeat => open(format!("{flag} {}", setting.value), "yes".into()),
-            flag @ "timeout" => open(flag.into(), format!("{} ms", setting.value)),
-            flag => open(flag.into(), setting.value),
+            flag if setting.may_repeat => insert(format!("{flag} {}", setting.value), "yes".into()),
+            flag @ "timeout" => insert(flag.into(), format!("{} ms", setting.value)),
+            flag => insert(flag.into(), setting.value),
         }
     }
     if let Some(http) = http {
-        open("key-from".into(), http.key_from.to_string());
-        if http.reuse == Reuse::Always {
-            open("reuse".into(), "yes".into());
+        insert("key-from".into(), http.key_from.to_string());
+        if http.reuse == InstanceReuse::Always {
+            insert("reuse".into(), "yes".into());
         }
-        if http.bodies == Bodies::Streamed {
-            open("stream".into(), "yes".into());
+        if http.bodies == BodyMode::Streamed {
+            insert("stream".into(), "yes".into());
         }
     }
-    // Limits are a plain structure of numbers: this cannot fail, and a limit that is added is there by
-    // itself.
+    // Limits are a plain struct of numbers, so this cannot fail, and new limits are included automatically.
     if let Ok(Value::Object(limits)) = serde_json::to_value(limits) {
         for (name, value) in limits.into_iter().filter(|(_, value)| !value.is_null()) {
-            open(format!("limit {name}"), value.to_string());
+            insert(format!("limit {name}"), value.to_string());
         }
     }
     for grant in grants {
-        open(format!("grant {grant}"), "yes".into());
+        insert(format!("grant {grant}"), "yes".into());
     }
     for (name, value) in labels {
-        open(format!("require-label {name}"), value.clone());
+        insert(format!("require-label {name}"), value.clone());
     }
     for (name, value) in config {
-        all.insert(format!("config {name}"), Setting::Secret(value.clone()));
+        all.insert(format!("config {name}"), SettingValue::Secret(value.clone()));
     }
     all
 }
@@ -97,27 +95,28 @@ mod tests {
     }
 
     fn spec(config: &[(&str, &str)]) -> WorkloadSpec {
-        WorkloadSpec { config: pairs(config), ..WorkloadSpec::of(Digest([1; 32])) }
+        WorkloadSpec { config: pairs(config), ..WorkloadSpec::new(Digest([1; 32])) }
     }
 
-    /// Each difference in a line, as `setting change before after`.
-    fn told(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Labels)) -> Vec<String> {
-        let line = |one: Difference| {
-            let values = [one.before, one.after].map(|value| value.unwrap_or_else(|| "-".into()));
-            format!("{} {:?} {}", one.setting, one.change, values.join(" "))
+    /// Formats each difference as `setting change before after`.
+    fn diff_lines(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Labels)) -> Vec<String> {
+        let line = |difference: Difference| {
+            let values =
+                [difference.before, difference.after].map(|value| value.unwrap_or_else(|| "-".into()));
+            format!("{} {:?} {}", difference.setting, difference.change, values.join(" "))
         };
         differences(before, after).into_iter().map(line).collect()
     }
 
     #[test]
-    fn whatever_a_later_deploy_leaves_out_is_told() {
+    fn omitted_settings_are_reported() {
         let full = WorkloadSpec {
             shard_function: Some(Digest([2; 32])),
             limits: WorkloadLimits { deadline_ms: Some(100), ..WorkloadLimits::default() },
             http: Some(HttpSpec {
                 key_from: "path:1".parse().unwrap(),
-                reuse: Reuse::Always,
-                bodies: Bodies::Streamed,
+                reuse: InstanceReuse::Always,
+                bodies: BodyMode::Streamed,
             }),
             grants: vec!["http:example.org:443".parse().unwrap()],
             ..spec(&[("tone", "calm")])
@@ -134,18 +133,18 @@ mod tests {
             format!("shard-function Removed {function} -"),
             "stream Removed yes -".to_owned(),
         ];
-        assert_eq!(told((&full, &labels), (&spec(&[]), &none)), expected);
-        assert_eq!(told((&full, &labels), (&full, &labels)), [""; 0]);
+        assert_eq!(diff_lines((&full, &labels), (&spec(&[]), &none)), expected);
+        assert_eq!(diff_lines((&full, &labels), (&full, &labels)), [""; 0]);
     }
 
     #[test]
-    fn a_value_of_the_configuration_is_never_shown() {
+    fn config_values_are_hidden() {
         let none = Labels::new();
         let before = spec(&[("key", "old-secret"), ("same", "1")]);
         let after = spec(&[("key", "new-secret"), ("more", "secret"), ("same", "1")]);
         let found = differences((&before, &none), (&after, &none));
         let changes: Vec<(&str, SettingChange)> =
-            found.iter().map(|one| (one.setting.as_str(), one.change)).collect();
+            found.iter().map(|difference| (difference.setting.as_str(), difference.change)).collect();
         assert_eq!(changes, [("config key", SettingChange::Changed), ("config more", SettingChange::Added)]);
         assert!(!serde_json::to_string(&found).unwrap().contains("secret"));
     }

@@ -1,5 +1,5 @@
-//! Deploying: every live node has the components, compiled and tried, before one log entry switches all of
-//! them.
+//! Deploys workloads. Every live node fetches, compiles and validates the components, and then one control
+//! log entry switches all nodes to the new version.
 
 pub mod activation;
 pub mod differences;
@@ -12,27 +12,26 @@ use futures::future::join_all;
 use shardloom_api::workloads::Difference;
 use shardloom_control::operations::{ChangeVersion, Note};
 use shardloom_control::{
-    ControlCommand, Labels, Level, Outcome, RestoreRefused, VersionChange, can_be_canary,
+    ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary,
 };
 use shardloom_host as host;
 use shardloom_host::{
-    Admitted, World, asks, erases_objects, has_calendar, has_values_expire, missing, outgoing_http,
-    publishes, sends_messages, sets_timers,
+    AdmittedComponent, World, imports_calendar, imports_erasure, imports_expiry, imports_feed,
+    imports_messages, imports_queries, imports_timers, missing_imports, outgoing_http,
 };
 use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::peer::{ComponentRole, PeerReply, PeerRequest, Trial};
-use shardloom_protocol::workload::{Bodies, Reuse, StateScope, WorkloadSpec};
-use shardloom_sharding::canary::Share;
+use shardloom_protocol::peer::{ComponentRole, ComponentTrial, PeerReply, PeerRequest};
+use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, WorkloadSpec};
+use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, timeout_at};
 
 use self::activation::check_hosts;
 use self::differences::differences;
-use self::labels as labels_of_nodes;
-use super::state::survey;
-use crate::access::AllowedAct;
+use super::state::usage;
+use crate::access::AuthorizedAction;
 use crate::admission;
 use crate::calls::follow_up::undelivered::MESSAGES_SINCE;
 use crate::cluster::builds;
@@ -40,116 +39,115 @@ use crate::cluster::time::{CALENDAR_SINCE, TIMERS_SINCE};
 use crate::guests::{self, GuestError};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::server::workload_locks::Change;
+use crate::server::workload_locks::WorkloadChange;
 use crate::view::{View, Workload};
 
-/// Bytes of a workload's name: it is part of paths, metrics and logs.
+/// Maximum length of a workload name, which appears in paths, metrics and logs.
 const NAME_BYTES_MAX: usize = 128;
-/// Bytes of all names and values of a configuration: it is part of the control log.
+/// Maximum total size of config names and values, which are stored in the control log.
 const CONFIG_BYTES_MAX: usize = 64 << 10;
 
-/// Grants of a workload: they are part of the control log, and each request is held against all.
+/// Maximum number of grants per workload. Grants are stored in the control log, and each request is checked
+/// against all of them.
 const GRANTS_MAX: usize = 64;
 
-/// A deploy that has taken effect.
+/// Result of a successful deploy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Deployed {
-    /// The new version; where that is unchanged, the one that runs.
+pub struct DeployOutcome {
+    /// The new version, or the running version if nothing changed.
     pub version: u64,
-    /// Whether the very same ran already.
+    /// Whether an identical version was already running.
     pub is_unchanged: bool,
-    /// The nodes that had compiled and tried it before.
+    /// Nodes that compiled and validated the version before it took effect.
     pub confirmed_by: Vec<NodeId>,
-    /// What it has changed; none where nothing was deployed under the name.
-    pub against: Option<Against>,
-    /// What whoever has deployed it should know.
+    /// Changes from the previous version. `None` if the workload was not deployed before.
+    pub diff: Option<VersionDiff>,
+    /// Warnings for the user.
     pub notes: Vec<String>,
 }
 
-/// A version that would run.
+/// Result of successfully validating a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tried {
-    /// The nodes that have compiled and tried it.
-    pub by: Vec<NodeId>,
-    /// What whoever deploys it should know.
+pub struct ValidationReport {
+    /// Nodes that compiled and validated the version.
+    pub confirmed_by: Vec<NodeId>,
+    /// Warnings for the user.
     pub notes: Vec<String>,
 }
 
-/// A new version, held against the one that was current.
+/// Differences between a new version and the previously current one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Against {
-    /// The version that was current.
+pub struct VersionDiff {
+    /// The previously current version.
     pub version: u64,
-    /// In what the new one differs.
     pub differences: Vec<Difference>,
 }
 
-/// On how many shards a new version runs.
+/// The shards that a new version runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
-    /// On all.
+pub enum Rollout {
+    /// All shards.
     All,
-    /// On this share of them, beside the current version.
-    Canary(Share),
+    /// This share of the shards. The current version keeps the rest.
+    Canary(CanaryShare),
 }
 
-/// Deploys a workload on all live nodes. Where there are labels, nodes without them own no shards from then
-/// on.
+/// Deploys a workload on all live nodes. If `labels` is not empty, nodes without those labels can no longer
+/// own shards.
 ///
-/// # Errors
-/// Nothing has changed then, unless `executed` is `unknown`.
+/// On error nothing has changed, unless `executed` is `unknown`.
 pub async fn deploy(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     name: &str,
     spec: WorkloadSpec,
-    reach: Reach,
+    rollout: Rollout,
     labels: Labels,
-) -> Result<Deployed, Problem> {
-    check(name, &spec)?;
-    if reach != Reach::All && !labels.is_empty() {
+) -> Result<DeployOutcome, Problem> {
+    check_spec(name, &spec)?;
+    if rollout != Rollout::All && !labels.is_empty() {
         let detail = "a canary cannot require labels, because they apply to the whole workload: omit \
              --require-label (`require_labels`) or --canary";
         return Err(Problem::new(Code::BadRequest, detail));
     }
     let unlocked = server.cluster.view().operations.check_unlocked(name);
     unlocked.map_err(|locked| Problem::new(Code::Refused, locked.to_string()))?;
-    let waits = |refused: RestoreRefused| Problem::new(Code::Refused, refused.to_string());
-    server.cluster.view().restores.may_deploy(name).map_err(waits)?;
-    let _under_way = server.workload_locks.begin(Change::Deploy, name).await?;
+    let to_problem = |rejection: RestoreError| Problem::new(Code::Refused, rejection.to_string());
+    server.cluster.view().restores.check_deploy(name).map_err(to_problem)?;
+    let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
     let view = server.cluster.view();
     let current = view.workloads.get(name);
     let none = Labels::new();
     let has_labels = *view.required_labels.get(name).unwrap_or(&none) == labels;
-    let same = current.and_then(|current| same_version(current, (&spec, has_labels), reach));
+    let same = current.and_then(|current| same_version(current, (&spec, has_labels), rollout));
     if same.is_none() {
-        fits_beside(name, current.map(|current| &**current), &spec, reach)?;
+        check_canary_rules(name, current.map(|current| &**current), &spec, rollout)?;
     }
     activation::check(server, by, &view, name, &spec, &labels).await?;
-    labels_of_nodes::has_owner(&view, name, &labels)?;
+    labels::check_satisfiable(&view, name, &labels)?;
     let base = current.map_or(0, |current| current.activation);
-    let Tried { by: confirmed_by, notes } = try_everywhere(server, name, &spec).await?;
-    // The control log takes the deploy only if this is what is current still.
-    let against = current.map(|current| against(&view, current, &spec, reach, &labels));
+    let ValidationReport { confirmed_by, notes } = validate_everywhere(server, name, &spec).await?;
+    // The control log accepts the deploy only if this version is still current.
+    let diff = current.map(|current| diff_versions(&view, current, &spec, rollout, &labels));
     if let Some(version) = same {
         confirm_unchanged(server, by, name, (version, base)).await?;
-        return Ok(Deployed { version, is_unchanged: true, confirmed_by, against, notes });
+        return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, diff, notes });
     }
 
-    let command = match reach {
-        Reach::All => {
+    let command = match rollout {
+        Rollout::All => {
             let deploy = ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels);
-            // Once more: to compile takes a while, in which calls may have written what was not there before.
-            survey::moving_keys(server, name, &spec, deploy).await?
+            // Check again: compiling takes a while, and calls may have written new state in the meantime.
+            usage::guard_placement_change(server, name, &spec, deploy).await?
         }
-        Reach::Canary(share) => {
+        Rollout::Canary(share) => {
             let change = VersionChange::Canary { spec: Box::new(spec), share };
             ControlCommand::ChangeVersion(ChangeVersion { name: name.to_owned(), base, change })
         }
     };
     match server.cluster.write_everywhere(by, command).await?.outcome {
-        Outcome::Deployed { version } => {
-            Ok(Deployed { version, is_unchanged: false, confirmed_by, against, notes })
+        ControlOutcome::Deployed { version } => {
+            Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, diff, notes })
         }
         other => Err(Problem::new(
             Code::Internal,
@@ -158,21 +156,26 @@ pub async fn deploy(
     }
 }
 
-/// The version that runs already as a deploy wants it, if one does: pipelines deploy the same again, and must
-/// not push out the versions that a rollback goes to.
-fn same_version(current: &Workload, (spec, has_labels): (&WorkloadSpec, bool), reach: Reach) -> Option<u64> {
-    let runs = match (&current.canary, reach) {
-        (None, Reach::All) if has_labels => current,
-        (Some(canary), Reach::Canary(share)) if canary.share == share => &canary.workload,
+/// Returns the running version if it is identical to the requested one. Pipelines redeploy unchanged builds,
+/// and that must not evict the rollback targets.
+fn same_version(
+    current: &Workload,
+    (spec, has_labels): (&WorkloadSpec, bool),
+    rollout: Rollout,
+) -> Option<u64> {
+    let running = match (&current.canary, rollout) {
+        (None, Rollout::All) if has_labels => current,
+        (Some(canary), Rollout::Canary(share)) if canary.share == share => &canary.workload,
         _ => return None,
     };
-    (runs.spec == *spec).then_some(runs.version)
+    (running.spec == *spec).then_some(running.version)
 }
 
-/// Notes a deploy that changes nothing. By that entry this node knows that it has missed no other deploy.
+/// Logs a deploy that changes nothing. Applying that entry proves that this node has not missed another
+/// deploy.
 async fn confirm_unchanged(
     server: &NodeServer,
-    by: &AllowedAct,
+    by: &AuthorizedAction,
     name: &str,
     (version, activation): (u64, u64),
 ) -> Result<(), Problem> {
@@ -189,31 +192,38 @@ async fn confirm_unchanged(
     ))
 }
 
-fn against(view: &View, current: &Workload, spec: &WorkloadSpec, reach: Reach, labels: &Labels) -> Against {
+fn diff_versions(
+    view: &View,
+    current: &Workload,
+    spec: &WorkloadSpec,
+    rollout: Rollout,
+    labels: &Labels,
+) -> VersionDiff {
     let none = Labels::new();
     let before = view.required_labels.get(&current.name).unwrap_or(&none);
-    // A canary leaves the labels as they are.
-    let after = if reach == Reach::All { labels } else { before };
+    // A canary does not change the labels.
+    let after = if rollout == Rollout::All { labels } else { before };
     let differences = differences((&current.spec, before), (spec, after));
-    Against { version: current.version, differences }
+    VersionDiff { version: current.version, differences }
 }
 
-/// Has all live nodes try a version.
-///
-/// # Errors
-/// It would not run. As [`deploy`].
-pub async fn try_everywhere(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Tried, Problem> {
-    check(name, spec)?;
-    let by = compile_everywhere(server, &trials(name, spec)).await?;
-    let notes = fits(server, name, spec).await?;
+/// Validates a version on all live nodes. Errors are as for [`deploy`].
+pub async fn validate_everywhere(
+    server: &NodeServer,
+    name: &str,
+    spec: &WorkloadSpec,
+) -> Result<ValidationReport, Problem> {
+    check_spec(name, spec)?;
+    let confirmed_by = compile_everywhere(server, &trials(name, spec)).await?;
+    let notes = check_compatibility(server, name, spec).await?;
     if let Some(function) = spec.shard_function {
-        sample_keys::agree(server, function, &by).await?;
+        sample_keys::check_agreement(server, function, &confirmed_by).await?;
     }
-    Ok(Tried { by, notes })
+    Ok(ValidationReport { confirmed_by, notes })
 }
 
-fn trials(name: &str, spec: &WorkloadSpec) -> Vec<Trial> {
-    let trial = |component, role| Trial {
+fn trials(name: &str, spec: &WorkloadSpec) -> Vec<ComponentTrial> {
+    let trial = |component, role| ComponentTrial {
         component,
         role,
         workload: name.to_owned(),
@@ -224,15 +234,14 @@ fn trials(name: &str, spec: &WorkloadSpec) -> Vec<Trial> {
     std::iter::once(trial(spec.component, ComponentRole::Handler)).chain(function).collect()
 }
 
-/// Whether a workload may have this name.
-pub fn is_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.starts_with('.') && name.chars().all(plain)
 }
 
-fn check(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
+fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
     let bad = |detail: String| Err(Problem::new(Code::BadRequest, detail));
-    if !is_name(name) {
+    if !is_valid_name(name) {
         return bad(format!(
             "invalid workload name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`, \
              and do not start with `.`"
@@ -241,7 +250,7 @@ fn check(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
     if spec.grants.len() > GRANTS_MAX {
         return bad(format!("too many grants: {} (the limit is {GRANTS_MAX})", spec.grants.len()));
     }
-    admission::check(name, spec).or_else(bad)?;
+    admission::validate_options(name, spec).or_else(bad)?;
     let config_bytes: usize = spec.config.iter().map(|(key, value)| key.len() + value.len()).sum();
     if config_bytes > CONFIG_BYTES_MAX {
         return bad(format!("config is too large: {config_bytes} bytes (the limit is {CONFIG_BYTES_MAX})"));
@@ -249,38 +258,42 @@ fn check(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
     guests::limits(&spec.limits).check().or_else(|error| bad(error.to_string()))
 }
 
-/// Says early, before nodes compile anything, what the control log would refuse.
-fn fits_beside(
+/// Checks the control log's canary rules early, before any node compiles the component.
+fn check_canary_rules(
     name: &str,
     current: Option<&Workload>,
     spec: &WorkloadSpec,
-    reach: Reach,
+    rollout: Rollout,
 ) -> Result<(), Problem> {
-    let refused = |detail: String| Err(Problem::new(Code::Refused, detail));
-    match (current, reach) {
-        (None, Reach::All) => Ok(()),
-        (None, Reach::Canary(_)) => refused(format!(
+    let reject = |detail: String| Err(Problem::new(Code::Refused, detail));
+    match (current, rollout) {
+        (None, Rollout::All) => Ok(()),
+        (None, Rollout::Canary(_)) => reject(format!(
             "{name} is not deployed, and a canary needs an existing version for the other shards: deploy it \
              without --canary first"
         )),
-        (Some(Workload { canary: Some(canary), .. }), _) => refused(format!(
+        (Some(Workload { canary: Some(canary), .. }), _) => reject(format!(
             "version {} of {name} is still a canary: run `shardloom promote {name}` or `shardloom rollback \
              {name}`, then deploy again",
             canary.workload.version
         )),
-        (Some(_), Reach::All) => Ok(()),
-        (Some(current), Reach::Canary(_)) => {
-            can_be_canary(name, &current.spec, spec).or_else(|error| refused(error.to_string()))
+        (Some(_), Rollout::All) => Ok(()),
+        (Some(current), Rollout::Canary(_)) => {
+            check_canary(name, &current.spec, spec).or_else(|error| reject(error.to_string()))
         }
     }
 }
 
-/// Checks that the workload is told what its component needs: where a request's key is, and what it may
-/// reach. Gives what whoever deploys it should know.
-async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Vec<String>, Problem> {
+/// Checks that the spec matches the component's needs, such as the key source and the grants. Returns
+/// warnings for the user.
+async fn check_compatibility(
+    server: &NodeServer,
+    name: &str,
+    spec: &WorkloadSpec,
+) -> Result<Vec<String>, Problem> {
     let bad = |detail: String| Err(Problem::new(Code::BadRequest, detail));
     let admitted = server.guests.host().admitted(&host::Digest(spec.component.0)).await;
-    let Ok(Some(Admitted { world, imports, .. })) = admitted else {
+    let Ok(Some(AdmittedComponent { world, imports, .. })) = admitted else {
         return Err(Problem::new(Code::Internal, format!("component {} is missing", spec.component)));
     };
     match (world == World::HttpHandler, &spec.http) {
@@ -295,7 +308,7 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
                 "{name} is a {world}: --key-from, --reuse and --stream apply only to HTTP components"
             ));
         }
-        (true, Some(http)) if http.bodies == Bodies::Streamed && http.reuse == Reuse::Always => {
+        (true, Some(http)) if http.bodies == BodyMode::Streamed && http.reuse == InstanceReuse::Always => {
             return bad(format!(
                 "{name}: use --stream or --reuse, not both. A streaming instance cannot serve other \
                  requests until its request and response bodies end"
@@ -307,50 +320,50 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
         return bad(format!("{name} is a {world}: --host {host} applies only to HTTP components"));
     }
     check_hosts(server, name, spec)?;
-    if sets_timers(&imports) || has_calendar(&imports) {
-        let level = if has_calendar(&imports) { CALENDAR_SINCE } else { TIMERS_SINCE };
-        let is_reached = builds::reaches(&server.cluster, level).await;
-        is_reached.map_err(|words| {
-            Problem::new(Code::Refused, format!("cannot deploy {name}, which sets timers: {words}"))
+    if imports_timers(&imports) || imports_calendar(&imports) {
+        let level = if imports_calendar(&imports) { CALENDAR_SINCE } else { TIMERS_SINCE };
+        let is_reached = builds::wait_for_level(&server.cluster, level).await;
+        is_reached.map_err(|message| {
+            Problem::new(Code::Refused, format!("cannot deploy {name}, which sets timers: {message}"))
         })?;
     }
-    if erases_objects(&imports) {
-        let is_reached = builds::reaches(&server.cluster, Level(ERASED_SINCE)).await;
-        is_reached.map_err(|words| {
-            Problem::new(Code::Refused, format!("cannot deploy {name}, which erases objects: {words}"))
+    if imports_erasure(&imports) {
+        let is_reached = builds::wait_for_level(&server.cluster, FormatLevel(ERASED_SINCE)).await;
+        is_reached.map_err(|message| {
+            Problem::new(Code::Refused, format!("cannot deploy {name}, which erases objects: {message}"))
         })?;
     }
-    if asks(&imports) || publishes(&imports) {
-        let is_reached = builds::reaches(&server.cluster, Level(LIVE_SINCE)).await;
-        is_reached.map_err(|words| {
+    if imports_queries(&imports) || imports_feed(&imports) {
+        let is_reached = builds::wait_for_level(&server.cluster, FormatLevel(LIVE_SINCE)).await;
+        is_reached.map_err(|message| {
             Problem::new(
                 Code::Refused,
-                format!("cannot deploy {name}, which uses queries or events: {words}"),
+                format!("cannot deploy {name}, which uses queries or events: {message}"),
             )
         })?;
     }
-    if sends_messages(&imports) || has_values_expire(&imports) {
-        let is_reached = builds::reaches(&server.cluster, MESSAGES_SINCE).await;
-        let words = |words| format!("{name} uses messages or TTLs: {words}");
-        is_reached.map_err(|error| Problem::new(Code::Refused, words(error)))?;
+    if imports_messages(&imports) || imports_expiry(&imports) {
+        let is_reached = builds::wait_for_level(&server.cluster, MESSAGES_SINCE).await;
+        let message = |message| format!("{name} uses messages or TTLs: {message}");
+        is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
     }
     if !spec.read_only.is_empty() && spec.state_scope == StateScope::Shard {
         return bad(format!("{name}: --read-only requires --state-scope object"));
     }
-    let to_others = spec.grants.iter().find(|grant| matches!(grant, Grant::Call { .. }));
-    if let Some(grant) = to_others.filter(|_| !sends_messages(&imports)) {
+    let call_grant = spec.grants.iter().find(|grant| matches!(grant, Grant::Call { .. }));
+    if let Some(grant) = call_grant.filter(|_| !imports_messages(&imports)) {
         return bad(format!(
             "{name} does not import an interface for sending messages: remove --grant {grant}"
         ));
     }
-    let of_others = spec.grants.iter().find(|grant| matches!(grant, Grant::Ask { .. }));
-    if let Some(grant) = of_others.filter(|_| !asks(&imports)) {
+    let query_grant = spec.grants.iter().find(|grant| matches!(grant, Grant::Ask { .. }));
+    if let Some(grant) = query_grant.filter(|_| !imports_queries(&imports)) {
         return bad(format!(
             "{name} does not import an interface for sending queries: remove --grant {grant}"
         ));
     }
     let mut notes = Vec::new();
-    if let [import, others @ ..] = &missing(world, &imports)[..] {
+    if let [import, others @ ..] = &missing_imports(world, &imports)[..] {
         let others = match others.len() {
             0 => ", which is".to_owned(),
             count => format!(" and {count} more, which are"),
@@ -376,20 +389,25 @@ async fn fits(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<Ve
     Ok(notes)
 }
 
-/// Has the components ready here and then on all other live nodes; answers who they are.
+/// Compiles and validates the components on this node, then on all other live nodes, and returns the nodes
+/// that confirmed.
 ///
-/// # Errors
-/// `bad-request` if a component does not fit; `not-confirmed` if a node that is still live does not confirm.
-pub async fn compile_everywhere(server: &NodeServer, trials: &[Trial]) -> Result<Vec<NodeId>, Problem> {
+/// Fails with `bad-request` if a component is invalid, and with `not-confirmed` if a node that is still live
+/// does not confirm.
+pub async fn compile_everywhere(
+    server: &NodeServer,
+    trials: &[ComponentTrial],
+) -> Result<Vec<NodeId>, Problem> {
     let deadline = Instant::now() + server.deploy_deadline();
-    // Here first: what is wrong with a component shows at once, and the others can fetch it from here.
+    // Start with this node: an invalid component fails fast, and the other nodes can fetch a valid one from
+    // here.
     for trial in trials {
-        match timeout_at(deadline, server.guests.try_out(trial)).await {
+        match timeout_at(deadline, server.guests.try_instantiate(trial)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error @ (GuestError::Nowhere(_) | GuestError::Unfit { .. }))) => {
+            Ok(Err(error @ (GuestError::NotFound(_) | GuestError::Rejected { .. }))) => {
                 return Err(Problem::new(Code::BadRequest, error.to_string()));
             }
-            Ok(Err(GuestError::Secrets(words))) => return Err(Problem::new(Code::NotConfirmed, words)),
+            Ok(Err(GuestError::Secrets(message))) => return Err(Problem::new(Code::NotConfirmed, message)),
             Err(_) => {
                 return Err(Problem::not_confirmed(server.cluster.view().this_node, "timed out"));
             }
@@ -397,15 +415,15 @@ pub async fn compile_everywhere(server: &NodeServer, trials: &[Trial]) -> Result
     }
     let view = server.cluster.view();
     let others = view.live_nodes().filter(|node| *node != view.this_node);
-    let answers = join_all(others.map(|node| async move {
+    let replies = join_all(others.map(|node| async move {
         for trial in trials {
-            try_out(server, node, trial, deadline).await.map_err(|reason| (node, reason))?;
+            validate_on_node(server, node, trial, deadline).await.map_err(|reason| (node, reason))?;
         }
         Ok::<NodeId, (NodeId, String)>(node)
     }));
     let mut confirmed = vec![view.this_node];
-    for answer in answers.await {
-        match answer {
+    for reply in replies.await {
+        match reply {
             Ok(node) => confirmed.push(node),
             // A node that died meanwhile fetches the components when it comes back.
             Err((node, _)) if !server.cluster.view().is_live(node) => {}
@@ -416,19 +434,24 @@ pub async fn compile_everywhere(server: &NodeServer, trials: &[Trial]) -> Result
     Ok(confirmed)
 }
 
-async fn try_out(server: &NodeServer, node: NodeId, trial: &Trial, deadline: Instant) -> Result<(), String> {
+async fn validate_on_node(
+    server: &NodeServer,
+    node: NodeId,
+    trial: &ComponentTrial,
+    deadline: Instant,
+) -> Result<(), String> {
     let request = PeerRequest::TryOut(trial.clone()).encode().map_err(|error| error.to_string())?;
-    let asked = async {
+    let exchange = async {
         loop {
-            match server.cluster.request(node, Class::Bulk, request.clone(), deadline).await {
+            match server.cluster.request(node, TrafficClass::Bulk, request.clone(), deadline).await {
                 Ok(bytes) => return PeerReply::decode(&bytes).map_err(|error| error.to_string()),
-                // To try it out twice does no harm: it is asked again for as long as the node is there.
+                // Validation is idempotent, so retry for as long as the node is live.
                 Err(error) if !server.cluster.view().is_live(node) => return Err(error.to_string()),
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             }
         }
     };
-    match timeout_at(deadline, asked).await {
+    match timeout_at(deadline, exchange).await {
         Ok(Ok(PeerReply::TriedOut(result))) => result,
         Ok(Ok(other)) => Err(format!("unexpected reply: {other:?}")),
         Ok(Err(error)) => Err(error),
@@ -436,5 +459,5 @@ async fn try_out(server: &NodeServer, node: NodeId, trial: &Trial, deadline: Ins
     }
 }
 
-/// The pause before a node that did not answer is asked again.
+/// Delay before retrying a node that did not reply.
 const RETRY_AFTER: Duration = Duration::from_millis(100);

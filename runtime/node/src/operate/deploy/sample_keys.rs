@@ -1,21 +1,23 @@
-//! Before a shard function is deployed, all live nodes are asked for the shards of some keys. If two of them
-//! answered differently, one key would have two homes: the deploy is refused. A function is pure, so that
-//! means that a node is not to be trusted with it: a damaged file, memory or processor, or a build that runs
-//! it differently.
+//! Checks that all live nodes map a set of sample keys to the same shards, before a shard function is
+//! deployed.
+//!
+//! If two nodes disagreed, one key would live on two shards, so the deploy is rejected. Shard functions are
+//! pure, so a disagreement means that a node is faulty: it has a corrupt file, bad memory or CPU, or a build
+//! that runs the function differently.
 
 use futures::future::join_all;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
-use crate::guests::Guests;
+use crate::guests::GuestRuntime;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// Keys as they come up, so that what a function does with their parts is asked for as well.
-const USUAL_KEYS: [&str; 16] = [
+/// Realistic keys, which exercise any parsing that the function does.
+const TYPICAL_KEYS: [&str; 16] = [
     "",
     "a",
     "Z",
@@ -33,45 +35,44 @@ const USUAL_KEYS: [&str; 16] = [
     "f81d4fae-7dec-11d0-a765-00a0c91e6bf6",
     "key with spaces and \u{1f980}",
 ];
-/// Keys that are drawn by the function's digest beside these.
-const DRAWN_KEYS: u64 = 48;
-/// The most keys that a node takes at once: each may cost a function's whole fuel.
+/// Number of additional pseudorandom keys, seeded with the function's digest.
+const RANDOM_KEYS: u64 = 48;
+/// Maximum number of keys per request. Each key may consume the function's entire fuel limit.
 pub const KEYS_MAX: usize = 128;
 
-/// What one node answers: the shard of each key, none where the function failed.
-type Answers = Vec<Option<u32>>;
+/// One node's shard for each key, or `None` where the function failed.
+type SampledShards = Vec<Option<u32>>;
 
-/// Asks these nodes, of which this one is one, for the same keys.
+/// Checks that `nodes`, which include this node, agree on the shards of the sample keys.
 ///
-/// # Errors
-/// `refused` with two nodes and the key where they differ; `not-confirmed` if a node that is live does not
-/// answer.
-pub async fn agree(server: &NodeServer, function: Digest, nodes: &[NodeId]) -> Result<(), Problem> {
+/// Fails with `refused`, naming two nodes and a key, if they disagree. Fails with `not-confirmed` if a live
+/// node does not reply.
+pub async fn check_agreement(server: &NodeServer, function: Digest, nodes: &[NodeId]) -> Result<(), Problem> {
     let view = server.cluster.view();
     let (keys, shard_count) = (keys(&function), view.shard_count());
-    let own = own_answers(&server.guests, &function, keys.clone(), shard_count).await;
-    let own = own.map_err(|reason| Problem::new(Code::Internal, reason))?;
+    let local = sample_local(&server.guests, &function, keys.clone(), shard_count).await;
+    let local = local.map_err(|reason| Problem::new(Code::Internal, reason))?;
     let deadline = Instant::now() + server.deploy_deadline();
     let request = PeerRequest::SampleShards { function, keys: keys.clone(), shard_count };
     let request = request.encode().map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let others = nodes.iter().copied().filter(|node| *node != view.this_node);
-    let asked = others.map(|node| {
+    let requests = others.map(|node| {
         let request = request.clone();
         async move {
-            let reply = server.cluster.request(node, Class::Bulk, request, deadline).await;
+            let reply = server.cluster.request(node, TrafficClass::Bulk, request, deadline).await;
             let reply = reply.map_err(|error| error.to_string());
             let read = reply.and_then(|bytes| PeerReply::decode(&bytes).map_err(|error| error.to_string()));
             match read {
-                Ok(PeerReply::SampledShards(answers)) => (node, answers),
+                Ok(PeerReply::SampledShards(replies)) => (node, replies),
                 Ok(other) => (node, Err(format!("unexpected reply: {other:?}"))),
                 Err(error) => (node, Err(error)),
             }
         }
     });
-    for (node, answers) in join_all(asked).await {
-        match answers {
-            Ok(answers) => compare(&keys, (view.this_node, &own), (node, &answers))?,
-            // A node that died meanwhile confirms nothing, and need not.
+    for (node, replies) in join_all(requests).await {
+        match replies {
+            Ok(replies) => compare(&keys, (view.this_node, &local), (node, &replies))?,
+            // A node that died in the meantime does not need to confirm.
             Err(_) if !server.cluster.view().is_live(node) => {}
             Err(reason) => return Err(Problem::not_confirmed(node, &reason)),
         }
@@ -79,29 +80,31 @@ pub async fn agree(server: &NodeServer, function: Digest, nodes: &[NodeId]) -> R
     Ok(())
 }
 
-/// What this node answers.
-///
-/// # Errors
-/// In words: the function is not here, or there are too many keys.
-pub async fn own_answers(
-    guests: &Guests,
+/// Computes the shard of each key on this node. Fails if the function is unavailable or there are too many
+/// keys.
+pub async fn sample_local(
+    guests: &GuestRuntime,
     function: &Digest,
     keys: Vec<String>,
     shard_count: u32,
-) -> Result<Answers, String> {
+) -> Result<SampledShards, String> {
     if keys.len() > KEYS_MAX {
         return Err(format!("too many keys in one request: {} (the limit is {KEYS_MAX})", keys.len()));
     }
     let function = guests.shard_function(function).await.map_err(|error| error.to_string())?;
-    let ask = move || keys.iter().map(|key| function.shard_of(key, shard_count).ok()).collect();
-    // Off the threads that serve: a function may use up its fuel at each key.
-    tokio::task::spawn_blocking(ask).await.map_err(|error| error.to_string())
+    let compute = move || keys.iter().map(|key| function.shard_of(key, shard_count).ok()).collect();
+    // Use a blocking thread, because the function may use all its fuel on every key.
+    tokio::task::spawn_blocking(compute).await.map_err(|error| error.to_string())
 }
 
-fn compare(keys: &[String], one: (NodeId, &Answers), other: (NodeId, &Answers)) -> Result<(), Problem> {
+fn compare(
+    keys: &[String],
+    one: (NodeId, &SampledShards),
+    other: (NodeId, &SampledShards),
+) -> Result<(), Problem> {
     let same = |index: &usize| one.1.get(*index) == other.1.get(*index);
     let Some(differs) = (0..keys.len()).find(|index| !same(index)) else { return Ok(()) };
-    let says = |(node, answers): (NodeId, &Answers)| match answers.get(differs) {
+    let describe = |(node, replies): (NodeId, &SampledShards)| match replies.get(differs) {
         Some(Some(shard)) => format!("node {node} returned shard {shard}"),
         Some(None) => format!("node {node} returned no shard"),
         None => format!("node {node} returned no result"),
@@ -114,18 +117,19 @@ fn compare(keys: &[String], one: (NodeId, &Answers), other: (NodeId, &Answers)) 
              the function again through the node whose result is wrong, and remove that node if the \
              problem persists",
             keys[differs],
-            says(one),
-            says(other)
+            describe(one),
+            describe(other)
         ),
     ))
 }
 
-/// The keys: usual ones, and some that are drawn by the function's digest, the same on every node.
+/// Returns the sample keys: the typical ones, plus pseudorandom ones seeded with the function's digest. The
+/// result is the same on every node.
 fn keys(function: &Digest) -> Vec<String> {
     let [a, b, c, d, e, f, g, h, ..] = function.0;
     let mut seed = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
-    let drawn = (0..DRAWN_KEYS).map(|number| {
-        let word = draw(&mut seed);
+    let random = (0..RANDOM_KEYS).map(|number| {
+        let word = splitmix64(&mut seed);
         let (head, tail) = (word >> 44, word & 0xfff);
         match number % 4 {
             0 => format!("{word:016x}"),
@@ -134,11 +138,11 @@ fn keys(function: &Digest) -> Vec<String> {
             _ => word.to_be_bytes().map(|byte| char::from(b'a' + byte % 26)).iter().collect(),
         }
     });
-    USUAL_KEYS.map(str::to_owned).into_iter().chain(drawn).collect()
+    TYPICAL_KEYS.map(str::to_owned).into_iter().chain(random).collect()
 }
 
-/// Splitmix64: well spread, and the same everywhere.
-fn draw(seed: &mut u64) -> u64 {
+/// SplitMix64, which is well distributed and deterministic.
+fn splitmix64(seed: &mut u64) -> u64 {
     *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let word = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -150,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_the_same_each_time_distinct_and_within_the_bound() {
+    fn keys_are_deterministic_distinct_and_limited() {
         let (one, again) = (keys(&Digest([7; 32])), keys(&Digest([7; 32])));
         assert_eq!(one, again);
         let distinct: std::collections::BTreeSet<&String> = one.iter().collect();
@@ -160,13 +164,13 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_names_both_nodes_and_the_key() {
+    fn mismatch_names_nodes_and_key() {
         let keys = ["x".to_owned(), "y".to_owned()];
         let (one, other) = (vec![Some(1), Some(2)], vec![Some(1), None]);
         assert_eq!(compare(&keys, (NodeId(1), &one), (NodeId(2), &one)), Ok(()));
-        let refused = compare(&keys, (NodeId(1), &one), (NodeId(2), &other)).unwrap_err();
+        let problem = compare(&keys, (NodeId(1), &one), (NodeId(2), &other)).unwrap_err();
         for part in ["\"y\"", "0000000000000001 returned shard 2", "0000000000000002 returned no shard"] {
-            assert!(refused.detail.contains(part), "{}", refused.detail);
+            assert!(problem.detail.contains(part), "{}", problem.detail);
         }
     }
 }

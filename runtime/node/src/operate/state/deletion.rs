@@ -1,45 +1,44 @@
-//! Deleting the state of a name for good. One entry of the control log takes it from everybody at once
-//! ([`Erasures`]); what is left to be done is to remove rows that nobody sees.
+//! Permanently deletes a workload's state. One control log entry makes the state invisible everywhere at once
+//! ([`Erasures`]). The invisible rows are removed afterwards.
 //!
-//! Whoever asked for it waits until they are gone. If that is interrupted, each owner of a shard removes them
-//! by itself a little later.
+//! The requester waits until the rows are gone. If it is interrupted, each shard owner removes them on its
+//! own a little later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_control::{Erasures, name_in};
-use shardloom_protocol::peer::{DeletedState, PeerReply, PeerRequest};
+use shardloom_control::{Erasures, namespace_workload};
+use shardloom_protocol::peer::{DeletionProgress, PeerReply, PeerRequest};
 use shardloom_sharding::ids::{NodeId, ShardId};
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
-use super::remove_rows::{ERASE_MAX, Erased, LOOK_AGAIN, erase_shard, incomplete};
-use super::survey::listed;
+use super::row_removal::{ERASE_MAX, EraseProgress, RETRY_DELAY, erase_shard, incomplete};
+use super::usage::format_shards;
 use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// How long a node works on one request; then it says how far it is, and is asked again.
-const TURN_MAX: Duration = Duration::from_secs(5);
-/// How much longer its answer may take: a batch that is under way waits for its commit.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(15);
-/// How often a node looks for rows that nobody has removed.
-const LEFTOVERS_EVERY: Duration = Duration::from_secs(30);
+/// How long a node works on one request. It then reports its progress and gets another request.
+const TIME_SLICE_MAX: Duration = Duration::from_secs(5);
+/// Extra time allowed for the reply, because a batch in flight must wait for its commit.
+const REPLY_WAIT_MAX: Duration = Duration::from_secs(15);
+/// Interval between scans for leftover rows.
+const LEFTOVER_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Has the owners of all shards remove what the name kept until that index of the control log; says how many
-/// rows that were.
+/// Makes all shard owners remove the state that `name` had before control log index `deleted`. Returns the
+/// number of rows removed.
 ///
-/// # Errors
-/// `not-confirmed` where rows are left; nobody sees them.
+/// Fails with `not-confirmed` if rows remain. Those rows are invisible.
 pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64, Problem> {
     let deadline = Instant::now() + ERASE_MAX;
-    let (mut rows, mut rid) = (0, BTreeSet::new());
+    let (mut rows, mut cleared) = (0, BTreeSet::new());
     loop {
         let view = server.cluster.view();
         let nodes = view.live_nodes().map(|node| remove_on(server, &view, node, name, deleted));
         for removed in join_all(nodes).await {
-            let DeletedState { rows: more, shards } = removed.map_err(|reason| {
+            let DeletionProgress { rows: more, shards } = removed.map_err(|reason| {
                 let detail = format!(
                     "the state of {name} is deleted, but some rows are still on disk: {reason}. They will \
                      be removed in the background"
@@ -47,9 +46,9 @@ pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64
                 incomplete(detail)
             })?;
             rows += more;
-            rid.extend(shards);
+            cleared.extend(shards);
         }
-        let left: Vec<ShardId> = view.map.shards().filter(|shard| !rid.contains(shard)).collect();
+        let left: Vec<ShardId> = view.map.shards().filter(|shard| !cleared.contains(shard)).collect();
         if left.is_empty() {
             return Ok(rows);
         }
@@ -57,11 +56,11 @@ pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64
             let detail = format!(
                 "the state of {name} is deleted, but rows remain on {}. The next owner of each shard will \
                  remove them",
-                listed(&left)
+                format_shards(&left)
             );
             return Err(incomplete(detail));
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -71,35 +70,32 @@ async fn remove_on(
     node: NodeId,
     name: &str,
     deleted: u64,
-) -> Result<DeletedState, String> {
+) -> Result<DeletionProgress, String> {
     if node == view.this_node {
-        return remove_here(server, name, deleted).await;
+        return remove_local(server, name, deleted).await;
     }
     let request = PeerRequest::DeleteState { name: name.to_owned(), deleted };
     let request = request.encode().map_err(|error| error.to_string())?;
-    let deadline = Instant::now() + TURN_MAX + ANSWER_WAIT_MAX;
-    match server.cluster.request(node, Class::Bulk, request, deadline).await {
+    let deadline = Instant::now() + TIME_SLICE_MAX + REPLY_WAIT_MAX;
+    match server.cluster.request(node, TrafficClass::Bulk, request, deadline).await {
         Ok(bytes) => match PeerReply::decode(&bytes) {
             Ok(PeerReply::DeletedState(removed)) => removed,
             other => Err(format!("unexpected reply from node {node}: {other:?}")),
         },
         Err(error) => {
-            // Its shards may get another owner, who is asked then.
+            // The node's shards may get a new owner, which a later round will reach.
             tracing::debug!(%node, name, %error, "failed to get state deletion progress from node");
-            Ok(DeletedState::default())
+            Ok(DeletionProgress::default())
         }
     }
 }
 
-/// Removes, from the shards that this node serves, what the name kept until that index; at most as much as
-/// fits into one turn.
-///
-/// # Errors
-/// In words; some of it may be gone.
-pub async fn remove_here(server: &NodeServer, name: &str, deleted: u64) -> Result<DeletedState, String> {
-    let until = Instant::now() + TURN_MAX;
+/// Removes the state that `name` had before index `deleted` from the shards that this node serves, for at
+/// most one time slice. After an error, some rows may have been removed.
+pub async fn remove_local(server: &NodeServer, name: &str, deleted: u64) -> Result<DeletionProgress, String> {
+    let until = Instant::now() + TIME_SLICE_MAX;
     let view = server.cluster.view_when(|view| view.erasures.last(name) >= deleted, until).await;
-    let mut removed = DeletedState::default();
+    let mut removed = DeletionProgress::default();
     if view.erasures.last(name) < deleted {
         return Ok(removed);
     }
@@ -108,46 +104,49 @@ pub async fn remove_here(server: &NodeServer, name: &str, deleted: u64) -> Resul
             break;
         }
         let Some(mut namespaces) = namespaces(server, shard) else { continue };
-        namespaces.retain(|namespace| name_in(namespace) == name && is_deleted(&view.erasures, namespace));
-        // A size that is recorded wrong may say that there is nothing.
+        namespaces.retain(|namespace| {
+            namespace_workload(namespace) == name && is_deleted(&view.erasures, namespace)
+        });
+        // A wrong recorded size may make the namespace look empty.
         namespaces.insert(name.to_owned());
-        let mut whole = true;
+        let mut is_complete = true;
         for namespace in namespaces {
-            let Erased { rows, whole: rid } = erase_shard(server, shard, &namespace, |_| Ok(())).await?;
+            let EraseProgress { rows, is_complete: is_cleared } =
+                erase_shard(server, shard, &namespace, |_| Ok(())).await?;
             removed.rows += rows;
-            whole &= rid;
+            is_complete &= is_cleared;
         }
-        if whole {
+        if is_complete {
             removed.shards.push(shard);
         }
-        // Where there is nothing, each look may be at the disk all the same.
+        // A scan may read from disk even if it finds nothing.
         tokio::task::yield_now().await;
     }
     Ok(removed)
 }
 
-/// The namespaces on a shard, if this node serves it.
+/// Returns the namespaces on a shard, if this node serves it.
 fn namespaces(server: &NodeServer, shard: ShardId) -> Option<BTreeSet<String>> {
-    let state = server.cluster.rows(shard, server.cluster.served(shard)?)?;
+    let state = server.cluster.state_by_namespace(shard, server.cluster.serving_epoch(shard)?)?;
     Some(state.namespaces().into_iter().collect())
 }
 
-/// Removes now and then what an interrupted deletion has left on the shards of this node.
+/// Periodically removes rows that an interrupted deletion left on this node's shards.
 pub async fn remove_leftovers(server: &NodeServer) {
-    let mut leftovers = Leftovers::default();
+    let mut leftovers = LeftoverNamespaces::default();
     loop {
-        sleep(LEFTOVERS_EVERY).await;
+        sleep(LEFTOVER_SCAN_INTERVAL).await;
         leftovers.remove(server, ERASE_MAX).await;
     }
 }
 
-/// Namespaces that are nobody's, with when they were first seen.
+/// Deleted namespaces that still have rows, with the time when each was first seen.
 #[derive(Debug, Default)]
-pub struct Leftovers(BTreeMap<String, Instant>);
+pub struct LeftoverNamespaces(BTreeMap<String, Instant>);
 
-impl Leftovers {
-    /// Removes what is nobody's for at least so long: before that, whoever has deleted it may be waiting for
-    /// it, and counts the rows.
+impl LeftoverNamespaces {
+    /// Removes namespaces that were first seen at least `age` ago. Until then, the requester of the deletion
+    /// may still be waiting for it and counting the rows.
     pub async fn remove(&mut self, server: &NodeServer, age: Duration) {
         let view = server.cluster.view();
         if view.erasures.is_empty() {
@@ -170,15 +169,15 @@ impl Leftovers {
     }
 }
 
-/// Whether a namespace is older than its name's last deletion. `erasures` may be out of date: a namespace
-/// that a later restore or deletion has created has no owner in it either, but holds live rows.
+/// Returns whether a namespace predates the last deletion of its workload's state. `erasures` may be stale: a
+/// namespace created by a later restore or deletion has no owner in it either, but holds live rows.
 fn is_deleted(erasures: &Erasures, namespace: &str) -> bool {
-    created_at(namespace) < erasures.last(name_in(namespace))
+    created_at(namespace) < erasures.last(namespace_workload(namespace))
 }
 
-/// The index of the entry that created a namespace; 0 for a name's first one.
+/// Returns the index of the entry that created a namespace, or 0 for a workload's first namespace.
 fn created_at(namespace: &str) -> u64 {
-    let suffix = namespace.get(name_in(namespace).len() + 1..);
+    let suffix = namespace.get(namespace_workload(namespace).len() + 1..);
     suffix.and_then(|index| index.parse().ok()).unwrap_or(0)
 }
 

@@ -1,6 +1,6 @@
-//! All that a workload keeps, over all shards: a [`survey`] of whether there is any, and its [`deletion`],
-//! after which owners [`remove_rows`].
+//! A workload's state across all shards: its [`usage`], its [`deletion`], and the [`row_removal`] that owners
+//! run afterwards.
 
 pub mod deletion;
-pub mod remove_rows;
-pub mod survey;
+pub mod row_removal;
+pub mod usage;

@@ -1,4 +1,4 @@
-//! What `status` says of shard functions that fail: what all live nodes have seen, in sentences.
+//! Warnings about failing shard functions, collected from all live nodes for `status`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,24 +6,24 @@ use std::time::Duration;
 use futures::future::join_all;
 use shardloom_protocol::peer::{FunctionAlarm, PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
 use crate::server::NodeServer;
 use crate::view::View;
-use crate::view::remedies::quoted;
+use crate::view::remedies::sanitize;
 
-/// How long a node may take to tell; `status` does without it then.
-const ANSWER_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Timeout for a node's reply. `status` omits nodes that do not reply in time.
+const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// What all live nodes have seen, in sentences.
-pub async fn survey(server: &NodeServer, view: &View) -> Vec<String> {
+/// Collects shard function warnings from all live nodes.
+pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     if view.workloads.values().all(|workload| workload.spec.shard_function.is_none()) {
         return Vec::new();
     }
-    let told = join_all(view.live_nodes().map(|node| ask(server, view, node))).await;
+    let replies = join_all(view.live_nodes().map(|node| fetch(server, view, node))).await;
     let mut merged: BTreeMap<String, FunctionAlarm> = BTreeMap::new();
-    for alarm in told.into_iter().flatten() {
+    for alarm in replies.into_iter().flatten() {
         match merged.get_mut(&alarm.workload) {
             None => drop(merged.insert(alarm.workload.clone(), alarm)),
             Some(known) => {
@@ -35,16 +35,16 @@ pub async fn survey(server: &NodeServer, view: &View) -> Vec<String> {
             }
         }
     }
-    merged.into_values().map(|alarm| words(&alarm)).collect()
+    merged.into_values().map(|alarm| format_warning(&alarm)).collect()
 }
 
-async fn ask(server: &NodeServer, view: &View, node: NodeId) -> Vec<FunctionAlarm> {
+async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> Vec<FunctionAlarm> {
     if node == view.this_node {
-        return server.router.failed_functions.raised(view);
+        return server.router.failed_functions.alarms(view);
     }
     let Ok(request) = PeerRequest::FunctionAlarms.encode() else { return Vec::new() };
-    let deadline = Instant::now() + ANSWER_WAIT_MAX;
-    let reply = server.cluster.request(node, Class::Control, request, deadline).await;
+    let deadline = Instant::now() + REPLY_WAIT_MAX;
+    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
     match reply.map(|bytes| PeerReply::decode(&bytes)) {
         Ok(Ok(PeerReply::FunctionAlarms(alarms))) => alarms,
         other => {
@@ -54,9 +54,9 @@ async fn ask(server: &NodeServer, view: &View, node: NodeId) -> Vec<FunctionAlar
     }
 }
 
-fn words(alarm: &FunctionAlarm) -> String {
+fn format_warning(alarm: &FunctionAlarm) -> String {
     let FunctionAlarm { workload, calls, key, reason, seconds_ago } = alarm;
-    let (key, reason) = (quoted(key), quoted(reason));
+    let (key, reason) = (sanitize(key), sanitize(reason));
     format!(
         "the shard function of {workload} failed for {calls} recent call(s), most recently {seconds_ago} s \
          ago for key {key:?}: {reason}. These calls return shard-function-failed; other keys are \

@@ -1,14 +1,14 @@
-//! What `shardloom status` asks all nodes for, and what it warns of.
+//! Collects data and warnings from all nodes for `shardloom status`.
 //!
-//! - [`health`] sorts what is wrong, worst first. [`serving`] says which shards are served.
-//! - [`healing`], [`fullness`] and [`function_alarms`] each find one kind of trouble.
-//! - [`version_survey`] sums up how the versions of a workload fare.
+//! - [`health`] lists problems by severity. [`serving`] reports which shards are served.
+//! - [`replication`], [`state_limit`] and [`function_alarms`] each detect one kind of problem.
+//! - [`version_stats`] aggregates statistics for each version of a workload.
 
-pub mod fullness;
 pub mod function_alarms;
-pub mod healing;
 pub mod health;
+pub mod replication;
 pub mod serving;
+pub mod state_limit;
 pub mod store_limits;
 mod tolerance;
-pub mod version_survey;
+pub mod version_stats;

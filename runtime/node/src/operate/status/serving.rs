@@ -1,28 +1,28 @@
-//! Which shards are served right now, in the owners' own words.
+//! Determines which shards are currently served, as reported by their owners.
 //!
-//! The committed map says who may serve a shard; whether its owner does, with a lease and everything
-//! recovered, only the owner knows.
+//! The committed map only says which node may serve a shard. Only the owner knows whether it holds a lease
+//! and has finished recovery.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::{NodeId, ShardId};
-use shardloom_transport::Class;
+use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// How long an owner may take to answer; what it does not answer for counts as not served.
-const ANSWER_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Timeout for an owner's reply. The shards of an owner that does not reply count as not served.
+const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// One flag a shard: whether its owner in `view` serves it.
-pub async fn survey(server: &NodeServer, view: &View) -> Vec<bool> {
+/// Returns, for each shard, whether its owner in `view` serves it.
+pub async fn collect(server: &NodeServer, view: &View) -> Vec<bool> {
     let mut served = vec![false; view.map.shards().len()];
     let owners = view.live_nodes().filter(|node| view.map.owned(*node) > 0);
-    let told = join_all(owners.map(|node| async move { (node, ask(server, view, node).await) })).await;
-    for (node, shards) in told {
+    let replies = join_all(owners.map(|node| async move { (node, fetch(server, view, node).await) })).await;
+    for (node, shards) in replies {
         for shard in shards {
             if view.map.owner(shard) == Some(node) {
                 served[shard.index()] = true;
@@ -32,20 +32,20 @@ pub async fn survey(server: &NodeServer, view: &View) -> Vec<bool> {
     served
 }
 
-/// The shards that this node serves.
-pub fn own(server: &NodeServer) -> Vec<ShardId> {
+/// Returns the shards that this node serves.
+pub fn local_shards(server: &NodeServer) -> Vec<ShardId> {
     let view = server.cluster.view();
     let owned = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
-    owned.filter(|shard| server.cluster.served(*shard).is_some()).collect()
+    owned.filter(|shard| server.cluster.serving_epoch(*shard).is_some()).collect()
 }
 
-async fn ask(server: &NodeServer, view: &View, node: NodeId) -> Vec<ShardId> {
+async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> Vec<ShardId> {
     if node == view.this_node {
-        return own(server);
+        return local_shards(server);
     }
     let Ok(request) = PeerRequest::Serving.encode() else { return Vec::new() };
-    let deadline = Instant::now() + ANSWER_WAIT_MAX;
-    match server.cluster.request(node, Class::Control, request, deadline).await {
+    let deadline = Instant::now() + REPLY_WAIT_MAX;
+    match server.cluster.request(node, TrafficClass::Control, request, deadline).await {
         Ok(bytes) => match PeerReply::decode(&bytes) {
             Ok(PeerReply::Serving(shards)) => shards,
             other => {

@@ -1,13 +1,13 @@
 //! Warnings about the limits of the store: the size of the control state, and the write backlog.
 
-use shardloom_cluster::{ControlUsage, Figures};
+use shardloom_cluster::{ClusterStats, ControlUsage};
 use shardloom_sharding::ids::NodeId;
 
-/// The usage of a limit, in percent, from which `status` warns.
+/// Usage of a limit, in percent, at which `status` warns.
 const WARNING_PERCENT: u64 = 80;
 
-/// The warnings for the figures of `node`.
-pub fn warnings(node: NodeId, figures: &Figures) -> Vec<String> {
+/// Returns the warnings for the statistics of `node`.
+pub fn warnings(node: NodeId, figures: &ClusterStats) -> Vec<String> {
     let ControlUsage { state_bytes, workloads, limits } = figures.control;
     let is_near = |used: u64, max: u64| used * 100 >= max * WARNING_PERCENT;
     let mut warnings = Vec::new();

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use shardloom_api::nodes::NodeState;
 use shardloom_api::tolerance::any_zone;
-use shardloom_sharding::protocol::leader::Levelling;
+use shardloom_sharding::protocol::leader::RebalancingMode;
 use shardloom_sharding::tolerance::Tolerance;
 
-use crate::view::remedies::quoted;
+use crate::view::remedies::sanitize;
 use crate::view::{Member, View};
 
 /// Describes the effect of the next node failure.
@@ -72,12 +72,12 @@ pub(super) fn zone_warning(view: &View, tolerance: &Tolerance) -> Option<String>
     }
     let advice = if zone_count(active(view).filter(|member| member.live)) < 3 {
         ". To survive the loss of any zone, run live, undrained nodes in three zones"
-    } else if view.settings.levelling() == Levelling::Paused {
+    } else if view.settings.rebalancing() == RebalancingMode::Paused {
         ". Replicas will not be spread across zones until you run `shardloom rebalance resume`"
     } else {
         ""
     };
-    Some(format!("{}{advice}", quoted(&losses.join("; "))))
+    Some(format!("{}{advice}", sanitize(&losses.join("; "))))
 }
 
 fn active(view: &View) -> impl Iterator<Item = &Member> {

@@ -1,38 +1,38 @@
-//! Weighers that need no component. In the control log each stands under the digest of its name, where a
-//! component would stand under that of its bytes: so everything that holds for weighers holds for these.
+//! Weighers that need no component. The control log identifies each by the digest of its name, in place of
+//! the digest of a component's bytes, so they are handled like any other weigher.
 
 use shardloom_api::weigher::BuiltInWeigher;
 use shardloom_host as host;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::plan::WEIGHT_MAX;
 
-/// What each busy millisecond per second adds; each call per second adds 1, since a call costs its node about
-/// a tenth of a millisecond beside the guest's own time.
+/// Load per busy millisecond per second. Each call per second adds 1, because a call costs about 0.1 ms on
+/// top of the guest's own time.
 const PER_BUSY_MS: f64 = 10.0;
-/// All idle shards together weigh this part of the whole load: they are spread as well, and do not hide the
-/// load where there are many.
-const IDLE_PART: f64 = 0.25;
-/// But at least this, a tenth of a processor: where all do less, there is nothing to level.
-const IDLE_ALL_MIN: f64 = 1_000.0;
-/// And each at most this, a millisecond per second.
-const IDLE_EACH_MAX: f64 = 10.0;
-/// Weights are integers: so many of them make a load of 1.
+/// Combined baseline weight of all shards, as a fraction of the total load. This spreads idle shards too,
+/// without letting many of them mask the load.
+const IDLE_FRACTION: f64 = 0.25;
+/// Minimum combined baseline, a tenth of a CPU. Less load than this is not worth rebalancing.
+const IDLE_TOTAL_MIN: f64 = 1_000.0;
+/// Maximum baseline per shard, one busy millisecond per second.
+const IDLE_PER_SHARD_MAX: f64 = 10.0;
+/// Weight per unit of load. Weights are integers.
 const SCALE: f64 = 100.0;
-/// A shard whose load has changed by less than this part keeps the weight that it has: moves for less are not
-/// worth their pause.
-const STEADY_PART: f64 = 0.2;
+/// A shard keeps its weight if its load has changed by less than this fraction. Smaller changes do not
+/// justify the pause of a move.
+const HYSTERESIS: f64 = 0.2;
 
-/// What a built-in weigher stands under in the control log.
+/// Returns the digest that identifies a built-in weigher in the control log.
 pub fn digest(weigher: BuiltInWeigher) -> Digest {
-    Digest(host::Digest::of(format!("shardloom: weigher {}", weigher.name()).as_bytes()).0)
+    Digest(host::Digest::compute(format!("shardloom: weigher {}", weigher.name()).as_bytes()).0)
 }
 
-/// The one that stands under this digest; none for a component's.
+/// Returns the built-in weigher with this digest, or `None` for a component's digest.
 pub fn find(wanted: &Digest) -> Option<BuiltInWeigher> {
     BuiltInWeigher::ALL.into_iter().find(|weigher| digest(*weigher) == *wanted)
 }
 
-/// One weight for each load, in the same order.
+/// Returns one weight for each load, in the same order.
 pub fn weigh(weigher: BuiltInWeigher, loads: &[host::ShardLoad]) -> Vec<u32> {
     match weigher {
         BuiltInWeigher::Uniform => vec![1; loads.len()],
@@ -42,13 +42,14 @@ pub fn weigh(weigher: BuiltInWeigher, loads: &[host::ShardLoad]) -> Vec<u32> {
 
 fn by_load(loads: &[host::ShardLoad]) -> Vec<u32> {
     let load = |load: &host::ShardLoad| load.calls_per_second + PER_BUSY_MS * load.busy_ms_per_second;
-    let all: f64 = loads.iter().map(load).sum();
-    let idle = ((IDLE_PART * all).max(IDLE_ALL_MIN) / loads.len().max(1) as f64).min(IDLE_EACH_MAX);
-    let weigh = |one: &host::ShardLoad| {
-        let weight = SCALE * (idle + load(one));
-        let old = f64::from(one.weight);
-        if (weight - old).abs() <= STEADY_PART * old {
-            return one.weight;
+    let total: f64 = loads.iter().map(load).sum();
+    let idle =
+        ((IDLE_FRACTION * total).max(IDLE_TOTAL_MIN) / loads.len().max(1) as f64).min(IDLE_PER_SHARD_MAX);
+    let weigh = |shard: &host::ShardLoad| {
+        let weight = SCALE * (idle + load(shard));
+        let old = f64::from(shard.weight);
+        if (weight - old).abs() <= HYSTERESIS * old {
+            return shard.weight;
         }
         weight.round().clamp(1.0, f64::from(WEIGHT_MAX)) as u32
     };
@@ -71,14 +72,14 @@ mod tests {
     }
 
     #[test]
-    fn by_load_a_busy_shard_weighs_more_and_a_small_change_changes_nothing() {
+    fn by_load_ignores_small_changes() {
         let loads = [load(0.0, 0.0, 1), load(100.0, 50.0, 1), load(110.0, 50.0, 60_000), load(0.0, 2e9, 1)];
         assert_eq!(weigh(BuiltInWeigher::ByLoad, &loads), [1_000, 61_000, 60_000, WEIGHT_MAX]);
         assert_eq!(weigh(BuiltInWeigher::Uniform, &loads), [1, 1, 1, 1]);
     }
 
     #[test]
-    fn by_load_many_idle_shards_do_not_hide_the_load_of_few() {
+    fn idle_shards_do_not_mask_load() {
         let mut loads = vec![load(0.0, 0.0, 1); 10_000];
         for busy in loads.iter_mut().take(10) {
             busy.busy_ms_per_second = 100.0;
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn each_is_known_by_its_name_and_by_its_digest() {
+    fn lookup_by_name_and_digest() {
         for weigher in BuiltInWeigher::ALL {
             assert_eq!(weigher.name().parse(), Ok(weigher));
             assert_eq!(find(&digest(weigher)), Some(weigher));
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digests_are_fixed_since_they_are_in_control_logs() {
+    fn persisted_digests_are_stable() {
         assert!(digest(BuiltInWeigher::Uniform).to_string().starts_with("843ff32e449a9f62"));
         assert!(digest(BuiltInWeigher::ByLoad).to_string().starts_with("24c10878d31096b1"));
     }

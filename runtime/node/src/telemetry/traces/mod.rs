@@ -1,7 +1,8 @@
-//! Traces of calls, for a collector of OpenTelemetry.
+//! Exports call traces to an OpenTelemetry collector.
 //!
-//! The node that a client has sent a call to makes a span for it, and names that as the parent in the call's
-//! `traceparent`. So every node that the call goes on to, and the guest itself, adds to the same trace.
+//! The node that receives a call from a client creates a span for it, and sets that span as the parent in the
+//! call's `traceparent`. Every node that the call is forwarded to, and the guest itself, then adds to the
+//! same trace.
 
 pub(crate) mod span_ids;
 pub(crate) mod span_queue;
@@ -24,40 +25,40 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
 use prometheus_client::metrics::counter::Counter;
-use shardloom_cli::agents::systems_trust;
+use shardloom_cli::agents::system_tls_config;
 use shardloom_host::GuestSpan;
 use shardloom_sharding::ids::NodeId;
 
-use self::span_ids::{SpanIds, with_id};
+use self::span_ids::{SpanIdGenerator, with_id};
 use self::span_queue::SpanQueue;
 use crate::config::TraceConfig;
 
-/// The header that says to which trace a request belongs.
+/// The header that identifies a request's trace.
 const TRACEPARENT: &str = "traceparent";
-/// Where a collector takes spans.
+/// The collector's path for spans.
 const PATH: &str = "v1/traces";
-/// How long a collector may take for some hundred spans.
+/// Timeout for exporting a batch of a few hundred spans.
 const SEND_MAX: Duration = Duration::from_secs(10);
-/// How long the last spans may take when the node ends.
+/// Timeout for flushing the last spans at shutdown.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
 
-/// Makes traces once it knows a collector. Until then a call costs one look at that.
+/// Creates spans once a collector is configured. Until then, the cost per call is a single check.
 #[derive(Debug, Default)]
-pub struct Traces(OnceLock<Collector>);
+pub struct Traces(OnceLock<TracePipeline>);
 
 #[derive(Debug)]
-struct Collector {
+struct TracePipeline {
     tracer: SdkTracer,
     provider: SdkTracerProvider,
 }
 
-/// What belongs to a trace that somebody wants to see.
+/// The context of a sampled trace.
 #[derive(Clone, Debug)]
-pub struct Traced(Context);
+pub struct TraceContext(Context);
 
-/// A call that a client has sent to this node.
+/// The span of a call that a client sent to this node.
 #[derive(Debug)]
-pub struct TracedCall(<SdkTracer as Tracer>::Span);
+pub struct CallSpan(<SdkTracer as Tracer>::Span);
 
 /// Adds the node's defaults to the attributes from `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES`.
 fn resource(detected: &Resource, node: NodeId) -> Resource {
@@ -73,40 +74,37 @@ fn resource(detected: &Resource, node: NodeId) -> Resource {
 }
 
 impl Traces {
-    /// Sends traces to the collector that the configuration names, if it does. `dropped` counts the spans
-    /// that do not get there.
-    ///
-    /// # Errors
-    /// Its address makes no sense.
-    pub fn begin(&self, config: &TraceConfig, node: NodeId, dropped: Counter) -> anyhow::Result<()> {
+    /// Starts exporting traces to the configured collector, if any. `dropped` counts the spans that do not
+    /// reach it. Fails if the collector's address is invalid.
+    pub fn start(&self, config: &TraceConfig, node: NodeId, dropped: Counter) -> anyhow::Result<()> {
         let Some(collector) = &config.collector else { return Ok(()) };
         let exporter = SpanExporter::builder()
             .with_http()
-            .with_http_client(Client::default())
+            .with_http_client(ExportClient::default())
             .with_protocol(Protocol::HttpBinary)
             .with_endpoint(format!("{}/{PATH}", collector.trim_end_matches('/')))
             .with_timeout(SEND_MAX)
             .build()?;
         let provider = SdkTracerProvider::builder()
-            .with_span_processor(SpanQueue::before(exporter, dropped))
-            .with_id_generator(SpanIds::default())
+            .with_span_processor(SpanQueue::new(exporter, dropped))
+            .with_id_generator(SpanIdGenerator::default())
             .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.share))))
             .with_resource(resource(&Resource::builder().build(), node))
             .build();
-        let _ = self.0.set(Collector { tracer: provider.tracer("shardloom"), provider });
+        let _ = self.0.set(TracePipeline { tracer: provider.tracer("shardloom"), provider });
         Ok(())
     }
 
-    /// Begins the span of a call that a client has sent, where its caller or the share of calls asks for one.
-    /// Its headers then name that span.
-    pub fn call(
+    /// Starts the span of a client's call, if the caller or the sampling ratio selects it, and updates
+    /// `headers` to refer to that span.
+    pub fn start_call(
         &self,
         workload: &str,
         method: &str,
         headers: &mut Vec<(String, String)>,
-    ) -> Option<TracedCall> {
+    ) -> Option<CallSpan> {
         let tracer = &self.0.get()?.tracer;
-        let parent = TraceContextPropagator::new().extract(&Headers(headers));
+        let parent = TraceContextPropagator::new().extract(&HeaderExtractor(headers));
         let attributes = [
             KeyValue::new("shardloom.workload", workload.to_owned()),
             KeyValue::new("shardloom.method", method.to_owned()),
@@ -116,60 +114,68 @@ impl Traces {
         if !span.span_context().is_sampled() {
             return None;
         }
-        let own = Context::new().with_remote_span_context(span.span_context().clone());
-        TraceContextPropagator::new().inject_context(&own, &mut Inserted(headers));
-        Some(TracedCall(span))
+        let context = Context::new().with_remote_span_context(span.span_context().clone());
+        TraceContextPropagator::new().inject_context(&context, &mut HeaderInjector(headers));
+        Some(CallSpan(span))
     }
 
-    /// To which trace a call belongs, if anybody wants to see that.
-    pub fn of(&self, headers: &[(String, String)]) -> Option<Traced> {
+    /// Returns a call's trace context, if the call is sampled.
+    pub fn context_from_headers(&self, headers: &[(String, String)]) -> Option<TraceContext> {
         self.0.get()?;
-        let context = TraceContextPropagator::new().extract(&Headers(headers));
-        context.span().span_context().is_sampled().then_some(Traced(context))
+        let context = TraceContextPropagator::new().extract(&HeaderExtractor(headers));
+        context.span().span_context().is_sampled().then_some(TraceContext(context))
     }
 
-    /// Adds a part of a call that is over.
-    pub fn part(
+    /// Records a finished phase of a call as a child span.
+    pub fn record_span(
         &self,
-        of: &Traced,
+        parent: &TraceContext,
         name: &'static str,
         (from, to): (Instant, Instant),
-        about: Vec<KeyValue>,
+        attributes: Vec<KeyValue>,
     ) {
-        let Some(Collector { tracer, .. }) = self.0.get() else { return };
-        let span = tracer.span_builder(name).with_start_time(at(from)).with_attributes(about);
-        span.start_with_context(tracer, &of.0).end_with_timestamp(at(to));
+        let Some(TracePipeline { tracer, .. }) = self.0.get() else { return };
+        let span =
+            tracer.span_builder(name).with_start_time(to_system_time(from)).with_attributes(attributes);
+        span.start_with_context(tracer, &parent.0).end_with_timestamp(to_system_time(to));
     }
 
-    /// Adds what a guest has seen of its call.
-    pub fn guest(&self, span: GuestSpan) {
+    /// Records a span that a guest reported.
+    pub fn record_guest_span(&self, span: GuestSpan) {
         let headers = [(TRACEPARENT.to_owned(), span.traceparent)];
-        let (Some(Traced(call)), Some(Collector { tracer, .. })) = (self.of(&headers), self.0.get()) else {
+        let (Some(TraceContext(call)), Some(TracePipeline { tracer, .. })) =
+            (self.context_from_headers(&headers), self.0.get())
+        else {
             return;
         };
-        // Its parent is in the same trace: the call, or another span of the guest.
-        let of_call = call.span().span_context().clone();
+        // The parent is in the same trace. It is either the call or another span of the guest.
+        let call_context = call.span().span_context().clone();
         let parent = SpanId::from_hex(&span.parent).ok().filter(|id| *id != SpanId::INVALID);
-        let parent = parent.unwrap_or(of_call.span_id());
-        let parent =
-            SpanContext::new(of_call.trace_id(), parent, of_call.trace_flags(), true, TraceState::NONE);
+        let parent = parent.unwrap_or(call_context.span_id());
+        let parent = SpanContext::new(
+            call_context.trace_id(),
+            parent,
+            call_context.trace_flags(),
+            true,
+            TraceState::NONE,
+        );
         let parent = Context::new().with_remote_span_context(parent);
         let attributes = span.attributes.into_iter().map(|(key, value)| KeyValue::new(key, value));
         let builder = tracer.span_builder(span.name).with_start_time(span.time.0);
         let builder = builder.with_attributes(attributes.collect::<Vec<_>>());
-        let mut begun = match SpanId::from_hex(&span.id) {
+        let mut started = match SpanId::from_hex(&span.id) {
             Ok(id) if id != SpanId::INVALID => with_id(id, || builder.start_with_context(tracer, &parent)),
             _ => return,
         };
-        if let Some(words) = span.error {
-            begun.set_status(Status::error(words));
+        if let Some(message) = span.error {
+            started.set_status(Status::error(message));
         }
-        begun.end_with_timestamp(span.time.1);
+        started.end_with_timestamp(span.time.1);
     }
 
-    /// Sends what waits. May block for two seconds.
-    pub fn end(&self) {
-        if let Some(Collector { provider, .. }) = self.0.get()
+    /// Flushes pending spans. May block for two seconds.
+    pub fn shutdown(&self) {
+        if let Some(TracePipeline { provider, .. }) = self.0.get()
             && let Err(error) = provider.shutdown_with_timeout(FLUSH_MAX)
         {
             tracing::warn!(%error, "failed to flush traces to the collector");
@@ -177,9 +183,9 @@ impl Traces {
     }
 }
 
-impl TracedCall {
-    /// The call has ended so; `failed` where that is the cluster's doing or the guest's.
-    pub fn ended(mut self, outcome: &'static str, failed: bool) {
+impl CallSpan {
+    /// Ends the span. `failed` is set if the cluster or the guest caused an error.
+    pub fn finish(mut self, outcome: &'static str, failed: bool) {
         self.0.set_attribute(KeyValue::new("shardloom.outcome", outcome));
         if failed {
             self.0.set_status(Status::error(outcome));
@@ -188,14 +194,14 @@ impl TracedCall {
     }
 }
 
-/// By the clock that spans are dated by.
-fn at(moment: Instant) -> SystemTime {
-    SystemTime::now() - moment.elapsed()
+/// Converts an instant to the wall clock that spans use.
+fn to_system_time(instant: Instant) -> SystemTime {
+    SystemTime::now() - instant.elapsed()
 }
 
-struct Headers<'a>(&'a [(String, String)]);
+struct HeaderExtractor<'a>(&'a [(String, String)]);
 
-impl Extractor for Headers<'_> {
+impl Extractor for HeaderExtractor<'_> {
     fn get(&self, wanted: &str) -> Option<&str> {
         self.0.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
     }
@@ -205,11 +211,11 @@ impl Extractor for Headers<'_> {
     }
 }
 
-struct Inserted<'a>(&'a mut Vec<(String, String)>);
+struct HeaderInjector<'a>(&'a mut Vec<(String, String)>);
 
-impl Injector for Inserted<'_> {
+impl Injector for HeaderInjector<'_> {
     fn set(&mut self, name: &str, value: String) {
-        // What systems of others add to a trace goes on as it came.
+        // Leave the trace state of other vendors unchanged.
         if name == TRACEPARENT {
             self.0.retain(|(known, _)| known != name);
             self.0.push((name.to_owned(), value));
@@ -217,31 +223,34 @@ impl Injector for Inserted<'_> {
     }
 }
 
-/// Sends spans from the thread of the library that collects them. That would keep to itself that they do not
-/// arrive.
+/// HTTP client that exports spans on the SDK's batch thread. It logs export failures, which the SDK would
+/// hide.
 #[derive(Debug)]
-struct Client {
+struct ExportClient {
     agent: ureq::Agent,
-    fails: AtomicBool,
+    is_failing: AtomicBool,
 }
 
-impl Default for Client {
-    fn default() -> Client {
+impl Default for ExportClient {
+    fn default() -> ExportClient {
         let config = ureq::Agent::config_builder().timeout_global(Some(SEND_MAX)).http_status_as_error(false);
-        Client { agent: config.tls_config(systems_trust()).build().into(), fails: AtomicBool::new(false) }
+        ExportClient {
+            agent: config.tls_config(system_tls_config()).build().into(),
+            is_failing: AtomicBool::new(false),
+        }
     }
 }
 
-impl Client {
+impl ExportClient {
     fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ureq::Error> {
         let (head, mut body) = self.agent.run(request.map(|body| body.to_vec()))?.into_parts();
         Ok(Response::from_parts(head, body.read_to_vec()?.into()))
     }
 
-    /// Says once that the collector takes nothing, and once that it does again.
-    fn tell(&self, trouble: Option<String>) {
-        let failed = self.fails.swap(trouble.is_some(), Ordering::Relaxed);
-        match trouble {
+    /// Logs once when exports start to fail, and once when they recover.
+    fn log_transition(&self, failure: Option<String>) {
+        let failed = self.is_failing.swap(failure.is_some(), Ordering::Relaxed);
+        match failure {
             Some(reason) if !failed => {
                 tracing::warn!(
                     reason,
@@ -255,10 +264,10 @@ impl Client {
 }
 
 #[async_trait]
-impl HttpClient for Client {
+impl HttpClient for ExportClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let sent = self.send(request);
-        self.tell(match &sent {
+        self.log_transition(match &sent {
             Ok(response) if response.status().is_success() => None,
             Ok(response) => Some(format!("collector returned {}", response.status())),
             Err(error) => Some(error.to_string()),
@@ -279,31 +288,31 @@ mod tests {
 
     fn traces(share: f64) -> Traces {
         let traces = Traces::default();
-        // Nobody listens there: spans wait, and go with the process.
+        // Nothing listens on this port, so spans stay queued until the process exits.
         let config = TraceConfig { collector: Some("http://127.0.0.1:9/".to_owned()), share };
-        traces.begin(&config, NodeId(1), Counter::default()).unwrap();
+        traces.start(&config, NodeId(1), Counter::default()).unwrap();
         traces
     }
 
     #[test]
-    fn a_call_goes_on_with_a_span_of_its_own_in_its_callers_trace() {
+    fn call_span_joins_caller_trace() {
         let (traces, mut headers) = (traces(0.0), headers(CALLER));
-        assert!(traces.call("w", "m", &mut headers).is_some());
+        assert!(traces.start_call("w", "m", &mut headers).is_some());
         let parent = &headers[1].1;
         assert!(parent.starts_with(&CALLER[..36]) && parent != CALLER && parent.ends_with("-01"), "{parent}");
         assert_eq!(headers.len(), 2);
-        assert!(traces.of(&headers).is_some());
+        assert!(traces.context_from_headers(&headers).is_some());
     }
 
     #[test]
-    fn only_the_share_of_the_others_is_traced_and_who_wants_none_gets_none() {
-        assert!(traces(0.0).call("w", "", &mut Vec::new()).is_none());
-        assert!(traces(1.0).call("w", "", &mut Vec::new()).is_some());
-        let mut refused = headers(&CALLER.replace("-01", "-00"));
-        assert!(traces(1.0).call("w", "", &mut refused).is_none());
-        assert_eq!(refused, headers(&CALLER.replace("-01", "-00")));
-        assert!(Traces::default().call("w", "", &mut headers(CALLER)).is_none());
-        assert!(Traces::default().of(&headers(CALLER)).is_none());
+    fn sampling_respects_ratio_and_parent() {
+        assert!(traces(0.0).start_call("w", "", &mut Vec::new()).is_none());
+        assert!(traces(1.0).start_call("w", "", &mut Vec::new()).is_some());
+        let mut unsampled = headers(&CALLER.replace("-01", "-00"));
+        assert!(traces(1.0).start_call("w", "", &mut unsampled).is_none());
+        assert_eq!(unsampled, headers(&CALLER.replace("-01", "-00")));
+        assert!(Traces::default().start_call("w", "", &mut headers(CALLER)).is_none());
+        assert!(Traces::default().context_from_headers(&headers(CALLER)).is_none());
     }
 
     #[test]

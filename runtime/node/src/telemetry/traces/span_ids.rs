@@ -1,4 +1,4 @@
-//! Ids of spans: random, but for those of guests, which have given theirs an id already.
+//! Span IDs, which are random except for guest spans, whose IDs the guest has already chosen.
 
 use std::cell::Cell;
 
@@ -6,23 +6,23 @@ use opentelemetry::{SpanId, TraceId};
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator};
 
 thread_local! {
-    /// The id of the next span that begins on this thread.
+    /// ID of the next span started on this thread.
     static NEXT: Cell<Option<SpanId>> = const { Cell::new(None) };
 }
 
-/// Makes them for a tracer, which has no other way to be given one.
+/// ID generator for a tracer. This is the only way to give a span a specific ID.
 #[derive(Debug, Default)]
-pub(crate) struct SpanIds(RandomIdGenerator);
+pub(crate) struct SpanIdGenerator(RandomIdGenerator);
 
-/// Begins a span with this id.
-pub(crate) fn with_id<T>(id: SpanId, begin: impl FnOnce() -> T) -> T {
+/// Runs `start`, giving this ID to the span that it starts.
+pub(crate) fn with_id<T>(id: SpanId, start: impl FnOnce() -> T) -> T {
     NEXT.set(Some(id));
-    let begun = begin();
+    let started = start();
     NEXT.set(None);
-    begun
+    started
 }
 
-impl IdGenerator for SpanIds {
+impl IdGenerator for SpanIdGenerator {
     fn new_trace_id(&self) -> TraceId {
         self.0.new_trace_id()
     }

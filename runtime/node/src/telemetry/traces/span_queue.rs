@@ -1,4 +1,4 @@
-//! Counts the spans that find no room while a collector is slow: the library drops them without a word.
+//! Counts the spans that overflow the queue while a collector is slow. The SDK would drop them silently.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,10 +12,10 @@ use opentelemetry_sdk::trace::{
 };
 use prometheus_client::metrics::counter::Counter;
 
-/// Spans that wait for the collector at most: some seconds of a node that traces every call.
+/// Maximum number of queued spans. This is a few seconds' worth on a node that traces every call.
 const WAITING_MAX: usize = 16_384;
 
-/// The library's queue, which never gets more than it takes.
+/// Wraps the SDK's queue, and never lets it overflow.
 #[derive(Debug)]
 pub(crate) struct SpanQueue {
     queue: BatchSpanProcessor,
@@ -24,19 +24,19 @@ pub(crate) struct SpanQueue {
     has_warned: AtomicBool,
 }
 
-/// An exporter that says what it takes out of the queue.
+/// An exporter that counts the spans it takes from the queue.
 #[derive(Debug)]
-struct Counting<E> {
+struct CountingExporter<E> {
     exporter: E,
     waiting: Arc<AtomicUsize>,
     dropped: Counter,
 }
 
 impl SpanQueue {
-    /// The queue before an exporter. `dropped` counts spans that do not reach the collector.
-    pub(crate) fn before(exporter: impl SpanExporter + 'static, dropped: Counter) -> SpanQueue {
+    /// Creates a queue in front of `exporter`. `dropped` counts the spans that do not reach the collector.
+    pub(crate) fn new(exporter: impl SpanExporter + 'static, dropped: Counter) -> SpanQueue {
         let waiting = Arc::<AtomicUsize>::default();
-        let exporter = Counting { exporter, waiting: Arc::clone(&waiting), dropped: dropped.clone() };
+        let exporter = CountingExporter { exporter, waiting: Arc::clone(&waiting), dropped: dropped.clone() };
         let config = BatchConfigBuilder::default().with_max_queue_size(WAITING_MAX).build();
         let queue = BatchSpanProcessor::builder(exporter).with_batch_config(config).build();
         SpanQueue { queue, waiting, dropped, has_warned: AtomicBool::new(false) }
@@ -72,7 +72,7 @@ impl SpanProcessor for SpanQueue {
     }
 }
 
-impl<E: SpanExporter> SpanExporter for Counting<E> {
+impl<E: SpanExporter> SpanExporter for CountingExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let count = batch.len();
         self.waiting.fetch_sub(count, Ordering::Relaxed);
@@ -95,11 +95,11 @@ mod tests {
 
     use super::*;
 
-    /// A collector that takes nothing while somebody writes to its lock.
+    /// An exporter that blocks while its lock is held for writing.
     #[derive(Debug, Default, Clone)]
-    struct Slow(Arc<RwLock<()>>, Counter);
+    struct SlowExporter(Arc<RwLock<()>>, Counter);
 
-    impl SpanExporter for Slow {
+    impl SpanExporter for SlowExporter {
         async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
             drop(self.0.read().unwrap());
             self.1.inc_by(batch.len() as u64);
@@ -108,9 +108,9 @@ mod tests {
     }
 
     #[test]
-    fn each_span_reaches_a_slow_collector_or_is_counted() {
-        let (collector, dropped) = (Slow::default(), Counter::default());
-        let queue = SpanQueue::before(collector.clone(), dropped.clone());
+    fn spans_are_exported_or_counted() {
+        let (collector, dropped) = (SlowExporter::default(), Counter::default());
+        let queue = SpanQueue::new(collector.clone(), dropped.clone());
         let provider = SdkTracerProvider::builder().with_span_processor(queue).build();
         let (tracer, stalled) = (provider.tracer("test"), collector.0.write().unwrap());
         (0..2 * WAITING_MAX).for_each(|_| drop(tracer.start("span")));

@@ -1,4 +1,5 @@
-//! The leader core: what it knows on every node, and its term while it leads.
+//! The leader core: the configuration that every node tracks, plus the term state while the node is the
+//! leader.
 
 use crate::ids::{NodeId, Term};
 use crate::plan::Member;
@@ -9,8 +10,8 @@ use super::super::rules::{AllRules, Rules};
 use super::super::timing::Time;
 use super::leader_term::{LeaderConfig, LeaderTerm};
 use super::{
-    FlapRule, LeaderCommand, LeaderEvent, LeaderSettings, Levelling, MoveSetback, MoveStatus, MovesEnded,
-    Order, Ordered, PlanAsk, PlanRefusal, Preview, Tally,
+    AcceptedPlan, FlapRule, LeaderCommand, LeaderEvent, LeaderSettings, MoveCounters, MoveStatus, MoveTotals,
+    PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode, StalledMove,
 };
 
 /// The leader's side of the protocol.
@@ -21,26 +22,26 @@ pub struct LeaderCore<R: Rules = AllRules> {
 }
 
 impl LeaderCore {
-    /// A core that does not lead yet.
+    /// Creates a core that is not the leader yet.
     pub fn new(settings: LeaderSettings) -> LeaderCore {
         LeaderCore::with_rules(AllRules, settings)
     }
 }
 
 impl<R: Rules> LeaderCore<R> {
-    /// A core that keeps to these rules only.
+    /// Creates a core that enforces only `rules`.
     pub fn with_rules(rules: R, settings: LeaderSettings) -> LeaderCore<R> {
-        let (members, weights, levelling) = (Vec::new(), Vec::new(), Levelling::default());
+        let (members, weights, rebalancing) = (Vec::new(), Vec::new(), RebalancingMode::default());
         let flaps = FlapRule::default();
         let bound = LeaseBound::default();
         LeaderCore {
-            config: LeaderConfig { rules, settings, members, weights, levelling, flaps, bound },
+            config: LeaderConfig { rules, settings, members, weights, rebalancing, flaps, bound },
             leading: None,
         }
     }
 
-    /// Takes one event and says what is to be done. `control` is the applied control state, at the event or
-    /// later.
+    /// Handles one event and appends the resulting commands. `control` is the applied control state at the
+    /// time of the event or later.
     pub fn step(
         &mut self,
         now: Time,
@@ -50,7 +51,7 @@ impl<R: Rules> LeaderCore<R> {
     ) {
         let event = match event {
             LeaderEvent::Elected { term, at } => {
-                self.leading = Some(LeaderTerm::begin(&self.config, now, (term, at), control));
+                self.leading = Some(LeaderTerm::new(&self.config, now, (term, at), control));
                 LeaderEvent::Tick
             }
             LeaderEvent::Deposed => {
@@ -60,14 +61,14 @@ impl<R: Rules> LeaderCore<R> {
             LeaderEvent::Members(members) => {
                 self.config.members = members;
                 if let Some(leading) = &mut self.leading {
-                    leading.see_quarantines(&self.config);
+                    leading.apply_quarantines(&self.config);
                 }
                 LeaderEvent::Tick
             }
             LeaderEvent::Weights(weights) => {
                 self.config.weights = weights;
                 if let Some(leading) = &mut self.leading {
-                    leading.weigh_anew();
+                    leading.handle_new_weights();
                 }
                 LeaderEvent::Tick
             }
@@ -76,7 +77,7 @@ impl<R: Rules> LeaderCore<R> {
                 self.config.settings.moves_in_flight = set.moves_in_flight;
                 self.config.settings.plan.threshold_percent = set.threshold_percent;
                 self.config.settings.timing.cool_down = set.cool_down;
-                self.config.levelling = set.levelling;
+                self.config.rebalancing = set.rebalancing;
                 self.config.flaps = set.flaps;
                 if let Some(grace) = set.replica_grace {
                     self.config.settings.timing.replica_grace = grace;
@@ -86,7 +87,7 @@ impl<R: Rules> LeaderCore<R> {
             LeaderEvent::Leases(bound) => {
                 self.config.bound = bound;
                 if let Some(leading) = &mut self.leading {
-                    leading.follow_bound(now, bound);
+                    leading.set_lease_bound(now, bound);
                 }
                 LeaderEvent::Tick
             }
@@ -97,65 +98,66 @@ impl<R: Rules> LeaderCore<R> {
         }
     }
 
-    /// Whether this node leads and has heard a renewal of the node within the length of a lease.
+    /// Whether this node is the leader and has received a renewal from `node` within one lease period.
     pub fn is_live(&self, now: Time, node: NodeId) -> bool {
         self.leading.as_ref().is_some_and(|leading| leading.is_live(&self.config, now, node))
     }
 
-    /// Whether this node leads and the node has said that its disk is full.
+    /// Whether this node is the leader and `node` has reported a full disk.
     pub fn is_full(&self, node: NodeId) -> bool {
         self.leading.as_ref().is_some_and(|leading| leading.is_full(node))
     }
 
-    /// Whether this node leads and the node has said that its process is about to end.
+    /// Whether this node is the leader and `node` has announced that it is shutting down.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.leading.as_ref().is_some_and(|leading| leading.is_leaving(node))
     }
 
-    /// The progress of planned moves, how many are waiting, and how the others ended. Empty while this node
-    /// does not lead.
-    pub fn moves(&self, now: Time) -> (Vec<MoveStatus>, usize, MovesEnded) {
+    /// Returns the progress of running moves, the number of queued moves, and the outcomes of finished moves.
+    /// All are empty unless this node is the leader.
+    pub fn moves(&self, now: Time) -> (Vec<MoveStatus>, usize, MoveTotals) {
         self.leading.as_ref().map_or_else(Default::default, |leading| leading.moves(now))
     }
 
-    /// The outcomes of the changes that this node has made while it leads, and the term.
-    pub fn tally(&self) -> Option<(Term, &Tally)> {
-        self.leading.as_ref().map(LeaderTerm::tally)
+    /// Returns the current term and the outcomes of the changes made in it, if this node is the leader.
+    pub fn move_counters(&self) -> Option<(Term, &MoveCounters)> {
+        self.leading.as_ref().map(LeaderTerm::move_counters)
     }
 
-    /// The moves that were given up repeatedly and are still wanted; none while this node does not lead.
-    pub fn setbacks(&self, now: Time) -> Vec<MoveSetback> {
-        self.leading.as_ref().map_or_else(Vec::new, |leading| leading.setbacks(now))
+    /// Returns the moves that have stalled repeatedly and are still needed. Empty unless this node is the
+    /// leader.
+    pub fn stalled_moves(&self, now: Time) -> Vec<StalledMove> {
+        self.leading.as_ref().map_or_else(Vec::new, |leading| leading.stalled_moves(now))
     }
 
-    /// What the leader would plan now, or under the assumptions in `ask`. The plan is kept, so that it can be
-    /// ordered.
+    /// Returns the plan that the leader would make now, under any assumptions in `request`. The plan is
+    /// retained so that an operator can execute it.
     ///
-    /// # Errors
-    ///
-    /// This node does not lead, or the assumptions are impossible.
+    /// Fails if this node is not the leader or the assumptions are impossible.
     pub fn preview(
         &mut self,
         now: Time,
         control: &ShardControl,
-        ask: &PlanAsk,
-    ) -> Result<Preview, PlanRefusal> {
-        let leading = self.leading.as_mut().ok_or(PlanRefusal::NotLeader)?;
-        leading.preview(&self.config, now, control, ask)
+        request: &PreviewRequest,
+    ) -> Result<PlanPreview, PlanRejection> {
+        let leading = self.leading.as_mut().ok_or(PlanRejection::NotLeader)?;
+        leading.preview(&self.config, now, control, request)
     }
 
-    /// Accepts a plan that was shown earlier, or the order to balance everything now. The next step begins
-    /// with it.
+    /// Accepts a request to execute a previewed plan or to rebalance now. The moves start in the next step.
     ///
-    /// # Errors
-    ///
-    /// This node does not lead, does not know the plan, or the plan does not fit.
-    pub fn order(&mut self, now: Time, control: &ShardControl, order: Order) -> Result<Ordered, PlanRefusal> {
-        let leading = self.leading.as_mut().ok_or(PlanRefusal::NotLeader)?;
-        leading.order(&self.config, now, control, order)
+    /// Fails if this node is not the leader, or if the plan is unknown or no longer applies.
+    pub fn rebalance(
+        &mut self,
+        now: Time,
+        control: &ShardControl,
+        order: RebalanceOrder,
+    ) -> Result<AcceptedPlan, PlanRejection> {
+        let leading = self.leading.as_mut().ok_or(PlanRejection::NotLeader)?;
+        leading.rebalance(&self.config, now, control, order)
     }
 
-    /// The members as they were last given.
+    /// Returns the members from the last `Members` event.
     pub fn members(&self) -> &[Member] {
         &self.config.members
     }

@@ -1,7 +1,7 @@
-//! Counts the outages of members, as one leader sees them. A member with too many is put into quarantine.
+//! Counts the outages of members, as seen by one leader. A member with too many outages is quarantined.
 //!
-//! A node that becomes unreachable and comes back restarted has had one outage. An outage does not count if
-//! the node had announced its stop, if this leader had not heard the node before, or if this leader itself
+//! A node that becomes unreachable and returns after a restart has had one outage. An outage does not count
+//! if the node announced its shutdown, if this leader had no earlier contact with the node, or if this leader
 //! may be the cause because it was suspended or has no quorum. A new leader counts from zero, so a restart of
 //! the whole cluster does not count.
 
@@ -12,21 +12,20 @@ use crate::ids::{Boot, NodeId};
 
 use super::super::timing::{Time, Timing};
 
-/// Outages that are remembered for a member: more than any limit needs.
+/// Maximum number of outages stored per member. This is more than any limit needs.
 pub const FLAPS_MAX: u32 = 100;
 
-/// How many outages are too many.
+/// The outage limit that triggers a quarantine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlapRule {
-    /// A member that has had more outages within the window is quarantined; 0: none is.
+    /// A member with more outages than this within `window` is quarantined. 0 disables quarantines.
     pub limit: u32,
-    /// The window.
     pub window: Duration,
 }
 
 impl FlapRule {
-    /// A machine that stops four times in ten minutes will stop again. One that was restarted by hand twice
-    /// need not.
+    /// A machine that stops four times in ten minutes will stop again. One that was restarted manually twice
+    /// may not.
     pub const DEFAULT: FlapRule = FlapRule { limit: 3, window: Duration::from_secs(600) };
 }
 
@@ -36,25 +35,25 @@ impl Default for FlapRule {
     }
 }
 
-/// Whether this many of the active members may be in quarantine: fewer than half, so that most still share
-/// the load.
+/// Whether `quarantined` of the `active` members may be in quarantine. Fewer than half may, so that the
+/// majority still shares the load.
 pub fn may_be_quarantined(quarantined: usize, active: usize) -> bool {
     2 * quarantined < active
 }
 
 #[derive(Clone, Debug)]
-struct Record {
+struct OutageHistory {
     boot: Boot,
-    /// The current outage has been counted, or need not be.
-    noted: bool,
-    /// When outages began, the oldest first.
+    /// The current outage has been counted, or does not count.
+    counted: bool,
+    /// Start times of the outages, oldest first.
     outages: VecDeque<Time>,
-    /// When its quarantine was last asked for.
-    asked: Option<Time>,
+    /// Time of the last quarantine request.
+    requested_at: Option<Time>,
 }
 
-impl Record {
-    fn note(&mut self, now: Time) {
+impl OutageHistory {
+    fn add_outage(&mut self, now: Time) {
         if self.outages.len() == FLAPS_MAX as usize {
             self.outages.pop_front();
         }
@@ -62,79 +61,88 @@ impl Record {
     }
 }
 
-/// The outages of all members, as one leader has seen them.
+/// The outages of all members, as seen by one leader.
 #[derive(Clone, Debug)]
-pub(super) struct Flaps {
-    of: BTreeMap<NodeId, Record>,
-    ticked: Time,
-    /// Since when this leader has been running without a pause, with a quorum.
-    awake: Time,
+pub(super) struct FlapDetector {
+    members: BTreeMap<NodeId, OutageHistory>,
+    last_tick: Time,
+    /// The time since which this leader has had a quorum and has not been paused.
+    stable_since: Time,
 }
 
-impl Flaps {
-    /// Nothing has been seen yet.
-    pub(super) fn new(now: Time) -> Flaps {
-        Flaps { of: BTreeMap::new(), ticked: now, awake: now }
+impl FlapDetector {
+    pub(super) fn new(now: Time) -> FlapDetector {
+        FlapDetector { members: BTreeMap::new(), last_tick: now, stable_since: now }
     }
 
-    /// A member has renewed its lease in this boot. `in_order`: the previous boot had announced its end.
-    pub(super) fn heard(&mut self, now: Time, node: NodeId, boot: Boot, in_order: bool) {
-        let first = Record { boot, noted: false, outages: VecDeque::new(), asked: None };
-        let record = self.of.entry(node).or_insert(first);
-        if boot > record.boot && !record.noted && !in_order {
-            record.note(now);
+    /// Records a member's lease renewal in `boot`. `graceful` means that the previous boot announced its
+    /// shutdown.
+    pub(super) fn record_renewal(&mut self, now: Time, node: NodeId, boot: Boot, graceful: bool) {
+        let first = OutageHistory { boot, counted: false, outages: VecDeque::new(), requested_at: None };
+        let record = self.members.entry(node).or_insert(first);
+        if boot > record.boot && !record.counted && !graceful {
+            record.add_outage(now);
         }
         record.boot = boot;
-        record.noted = false;
+        record.counted = false;
     }
 
-    /// Looks for members that do not answer. `is_heard`: this leader has a quorum.
+    /// Checks for unreachable members. `has_quorum` tells whether this leader has a quorum.
     pub(super) fn tick(
         &mut self,
         now: Time,
         timing: &Timing,
-        is_heard: bool,
-        is_silent: impl Fn(NodeId) -> bool,
+        has_quorum: bool,
+        is_unreachable: impl Fn(NodeId) -> bool,
         is_leaving: impl Fn(NodeId) -> bool,
     ) {
-        if !is_heard || now.since(self.ticked) >= timing.renew_every {
-            self.awake = now;
+        if !has_quorum || now.since(self.last_tick) >= timing.renew_every {
+            self.stable_since = now;
         }
-        self.ticked = now;
-        if now.since(self.awake) < timing.lease {
+        self.last_tick = now;
+        if now.since(self.stable_since) < timing.lease {
             return;
         }
-        for (node, record) in self.of.iter_mut().filter(|(node, record)| !record.noted && is_silent(**node)) {
-            record.noted = true;
+        for (node, record) in
+            self.members.iter_mut().filter(|(node, record)| !record.counted && is_unreachable(**node))
+        {
+            record.counted = true;
             if !is_leaving(*node) {
-                record.note(now);
+                record.add_outage(now);
             }
         }
     }
 
-    /// Forgets all members except these.
+    /// Drops the history of nodes that are no longer members.
     pub(super) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
-        self.of.retain(|node, _| is_member(*node));
+        self.members.retain(|node, _| is_member(*node));
     }
 
-    /// Forgets the outages of a member: it is in quarantine, and counts from zero when it is released.
-    pub(super) fn forget(&mut self, node: NodeId) {
-        if let Some(record) = self.of.get_mut(&node) {
+    /// Clears the outages of a quarantined member, so that it counts from zero when it is released.
+    pub(super) fn reset(&mut self, node: NodeId) {
+        if let Some(record) = self.members.get_mut(&node) {
             record.outages.clear();
-            record.asked = None;
+            record.requested_at = None;
         }
     }
 
-    /// The members with too many outages, and how many, highest first. Each is returned only once in a while.
-    pub(super) fn too_many(&mut self, now: Time, rule: FlapRule, timing: &Timing) -> Vec<(NodeId, u32)> {
+    /// Returns the members with too many outages and their counts, highest first. A member is skipped for a
+    /// while after its quarantine was requested.
+    pub(super) fn flapping_nodes(
+        &mut self,
+        now: Time,
+        rule: FlapRule,
+        timing: &Timing,
+    ) -> Vec<(NodeId, u32)> {
         let mut found = Vec::new();
-        for (node, record) in &mut self.of {
-            while record.outages.front().is_some_and(|began| now.since(*began) >= rule.window) {
+        for (node, record) in &mut self.members {
+            while record.outages.front().is_some_and(|start| now.since(*start) >= rule.window) {
                 record.outages.pop_front();
             }
             let count = record.outages.len() as u32;
-            let rests = record.asked.is_some_and(|asked| now.since(asked) < timing.retry);
-            if rule.limit > 0 && count > rule.limit && !rests {
+            let recently_requested =
+                record.requested_at.is_some_and(|requested_at| now.since(requested_at) < timing.retry);
+            if rule.limit > 0 && count > rule.limit && !recently_requested {
                 found.push((*node, count));
             }
         }
@@ -142,10 +150,10 @@ impl Flaps {
         found
     }
 
-    /// Notes that a quarantine was requested.
-    pub(super) fn asked(&mut self, now: Time, node: NodeId) {
-        if let Some(record) = self.of.get_mut(&node) {
-            record.asked = Some(now);
+    /// Records that a quarantine was requested.
+    pub(super) fn record_request(&mut self, now: Time, node: NodeId) {
+        if let Some(record) = self.members.get_mut(&node) {
+            record.requested_at = Some(now);
         }
     }
 }
@@ -157,121 +165,124 @@ mod tests {
     const NODE: NodeId = NodeId(7);
     const TIMING: Timing = Timing::DEFAULT;
 
-    /// A node that this leader hears, and its time, which goes by in ticks.
-    struct World {
-        flaps: Flaps,
+    /// A leader's view of one node, with a clock that advances in ticks.
+    struct FlapFixture {
+        flaps: FlapDetector,
         now: Time,
-        silent: bool,
+        unreachable: bool,
         leaving: bool,
-        heard: bool,
+        has_quorum: bool,
     }
 
-    impl World {
-        fn new() -> World {
+    impl FlapFixture {
+        fn new() -> FlapFixture {
             let now = Time(0) + Duration::from_secs(1);
-            let mut flaps = Flaps::new(now);
-            flaps.heard(now, NODE, Boot(1), false);
-            let mut world = World { flaps, now, silent: false, leaving: false, heard: true };
-            world.pass(2_000);
-            world
+            let mut flaps = FlapDetector::new(now);
+            flaps.record_renewal(now, NODE, Boot(1), false);
+            let mut fixture =
+                FlapFixture { flaps, now, unreachable: false, leaving: false, has_quorum: true };
+            fixture.advance(2_000);
+            fixture
         }
 
-        fn pass(&mut self, ms: u64) {
+        fn advance(&mut self, ms: u64) {
             for _ in 0..ms / 50 {
                 self.now = self.now + Duration::from_millis(50);
-                let (silent, leaving) = (self.silent, self.leaving);
-                self.flaps.tick(self.now, &TIMING, self.heard, |_| silent, |_| leaving);
+                let (unreachable, leaving) = (self.unreachable, self.leaving);
+                self.flaps.tick(self.now, &TIMING, self.has_quorum, |_| unreachable, |_| leaving);
             }
         }
 
-        fn come_back(&mut self, boot: u64) {
-            let in_order = self.leaving;
-            self.flaps.heard(self.now, NODE, Boot(boot), in_order);
-            self.silent = false;
+        fn renew(&mut self, boot: u64) {
+            let graceful = self.leaving;
+            self.flaps.record_renewal(self.now, NODE, Boot(boot), graceful);
+            self.unreachable = false;
             self.leaving = false;
         }
 
         fn count(&mut self) -> u32 {
             let rule = FlapRule { limit: 1, ..FlapRule::DEFAULT };
-            let found = self.flaps.too_many(self.now, rule, &TIMING);
-            found.first().map_or_else(|| self.flaps.of[&NODE].outages.len() as u32, |(_, count)| *count)
+            let found = self.flaps.flapping_nodes(self.now, rule, &TIMING);
+            found.first().map_or_else(|| self.flaps.members[&NODE].outages.len() as u32, |(_, count)| *count)
         }
     }
 
     #[test]
-    fn a_silence_and_the_boot_that_ends_it_are_one_outage() {
-        let mut world = World::new();
-        world.silent = true;
-        world.pass(2_000);
-        world.come_back(2);
-        world.pass(500);
-        assert_eq!(world.count(), 1);
-        // It restarts so quickly that nobody notices an outage.
-        world.come_back(3);
-        assert_eq!(world.count(), 2);
-        // The same boot again: the network may have failed.
-        world.silent = true;
-        world.pass(500);
-        world.come_back(3);
-        assert_eq!(world.count(), 3);
+    fn outage_and_restart_count_once() {
+        let mut fixture = FlapFixture::new();
+        fixture.unreachable = true;
+        fixture.advance(2_000);
+        fixture.renew(2);
+        fixture.advance(500);
+        assert_eq!(fixture.count(), 1);
+        // The node restarts too quickly to be seen as unreachable.
+        fixture.renew(3);
+        assert_eq!(fixture.count(), 2);
+        // The node returns in the same boot, as after a network failure.
+        fixture.unreachable = true;
+        fixture.advance(500);
+        fixture.renew(3);
+        assert_eq!(fixture.count(), 3);
     }
 
     #[test]
-    fn who_says_that_it_ends_has_no_outage() {
-        let mut world = World::new();
-        world.leaving = true;
-        world.silent = true;
-        world.pass(3_000);
-        world.come_back(2);
-        world.leaving = true;
-        world.come_back(3);
-        world.pass(500);
-        assert_eq!(world.count(), 0);
+    fn announced_shutdown_is_not_counted() {
+        let mut fixture = FlapFixture::new();
+        fixture.leaving = true;
+        fixture.unreachable = true;
+        fixture.advance(3_000);
+        fixture.renew(2);
+        fixture.leaving = true;
+        fixture.renew(3);
+        fixture.advance(500);
+        assert_eq!(fixture.count(), 0);
     }
 
     #[test]
-    fn a_leader_that_hears_nothing_itself_counts_nothing() {
-        let mut world = World::new();
-        world.silent = true;
-        world.heard = false;
-        world.pass(3_000);
-        world.heard = true;
-        world.pass(500);
-        world.come_back(1);
-        assert_eq!(world.count(), 0, "no quorum heard it");
-        // The leader is suspended, and finds all members silent when it wakes up.
-        world.now = world.now + Duration::from_secs(60);
-        world.silent = true;
-        world.pass(500);
-        world.come_back(1);
-        assert_eq!(world.count(), 0, "it was asleep");
+    fn isolated_leader_counts_no_outages() {
+        let mut fixture = FlapFixture::new();
+        fixture.unreachable = true;
+        fixture.has_quorum = false;
+        fixture.advance(3_000);
+        fixture.has_quorum = true;
+        fixture.advance(500);
+        fixture.renew(1);
+        assert_eq!(fixture.count(), 0, "no quorum heard it");
+        // The leader is suspended, and sees all members as unreachable when it resumes.
+        fixture.now = fixture.now + Duration::from_secs(60);
+        fixture.unreachable = true;
+        fixture.advance(500);
+        fixture.renew(1);
+        assert_eq!(fixture.count(), 0, "it was asleep");
     }
 
     #[test]
-    fn outages_count_within_the_window_and_are_told_once_in_a_while() {
-        let mut world = World::new();
+    fn reports_are_windowed_and_throttled() {
+        let mut fixture = FlapFixture::new();
         for boot in 2..=5 {
-            world.come_back(boot);
-            world.pass(1_000);
+            fixture.renew(boot);
+            fixture.advance(1_000);
         }
-        let told = |world: &mut World| world.flaps.too_many(world.now, FlapRule::DEFAULT, &TIMING);
-        assert_eq!(told(&mut world), [(NODE, 4)]);
-        world.flaps.asked(world.now, NODE);
-        assert_eq!(told(&mut world), []);
-        world.pass(TIMING.retry.as_millis() as u64);
-        assert_eq!(told(&mut world), [(NODE, 4)], "it was not written");
+        let flapping =
+            |fixture: &mut FlapFixture| fixture.flaps.flapping_nodes(fixture.now, FlapRule::DEFAULT, &TIMING);
+        assert_eq!(flapping(&mut fixture), [(NODE, 4)]);
+        fixture.flaps.record_request(fixture.now, NODE);
+        assert_eq!(flapping(&mut fixture), []);
+        fixture.advance(TIMING.retry.as_millis() as u64);
+        assert_eq!(flapping(&mut fixture), [(NODE, 4)], "it was not written");
         let off = FlapRule { limit: 0, ..FlapRule::DEFAULT };
-        assert_eq!(world.flaps.too_many(world.now, off, &TIMING), []);
-        world.now = world.now + FlapRule::DEFAULT.window;
-        assert_eq!(told(&mut world), [], "that is long ago");
-        world.come_back(6);
-        world.flaps.forget(NODE);
-        assert_eq!(world.count(), 0);
+        assert_eq!(fixture.flaps.flapping_nodes(fixture.now, off, &TIMING), []);
+        fixture.now = fixture.now + FlapRule::DEFAULT.window;
+        assert_eq!(flapping(&mut fixture), [], "that is long ago");
+        fixture.renew(6);
+        fixture.flaps.reset(NODE);
+        assert_eq!(fixture.count(), 0);
     }
 
     #[test]
-    fn fewer_than_half_may_be_in_quarantine() {
-        let most = |active: usize| (0..=active).rev().find(|count| may_be_quarantined(*count, active));
-        assert_eq!((1..=6).map(most).collect::<Vec<_>>(), [0, 0, 1, 1, 2, 2].map(Some));
+    fn quarantine_is_limited_to_minority() {
+        let quarantined_max =
+            |active: usize| (0..=active).rev().find(|count| may_be_quarantined(*count, active));
+        assert_eq!((1..=6).map(quarantined_max).collect::<Vec<_>>(), [0, 0, 1, 1, 2, 2].map(Some));
     }
 }

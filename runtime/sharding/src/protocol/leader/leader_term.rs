@@ -1,8 +1,9 @@
-//! One leader in one term: hears seals and confirmations, grants leases, proposes and commits.
+//! A leader's state in one term. It collects seals and confirmations, grants leases, and writes proposals and
+//! commits.
 
+mod hysteresis;
 mod leases;
-mod levelling;
-mod ordering;
+mod manual_plans;
 mod planning;
 mod quarantine;
 
@@ -13,35 +14,35 @@ use crate::plan::{Member, Reason};
 
 use super::super::control::ShardControl;
 use super::super::lease::LeaseBound;
-use super::super::messages::{FromLeader, SealVerdict, ShardEpoch, Space, ToLeader};
-use super::super::node::Changed;
+use super::super::messages::{DiskState, FromLeader, SealVerdict, ShardEpoch, ToLeader};
+use super::super::node::ChangedShards;
 use super::super::quorum::Seal;
 use super::super::rules::Rules;
 use super::super::timing::Time;
-use super::flaps::{FlapRule, Flaps};
-use super::granting::Granting;
-use super::moves::Moves;
-use super::nodes::Nodes;
-use super::outbox::Outbox;
-use super::rests::Rests;
+use super::backoff::StalledMove;
+use super::cooldowns::Cooldowns;
+use super::failover::{OwnerFault, ProposalRetries};
+use super::flaps::{FlapDetector, FlapRule};
+use super::lease_grantor::LeaseGrantor;
+use super::move_counters::MoveCounters;
+use super::moves::MoveScheduler;
+use super::nodes::NodeTracker;
+use super::outbox::LeaderOutbox;
 use super::rounds::{Rounds, old_owner};
-use super::setbacks::MoveSetback;
-use super::survey::{Tries, Trouble};
 use super::takeovers::Takeovers;
-use super::tally::Tally;
-use super::{LeaderCommand, LeaderEvent, LeaderSettings, Levelling, MoveStatus, MovesEnded, Ticket};
-use ordering::Orders;
+use super::{LeaderCommand, LeaderEvent, LeaderSettings, MoveStatus, MoveTotals, RebalancingMode, WriteId};
+use manual_plans::ManualPlans;
 
-/// The configuration of a leader, which does not depend on its term.
+/// The leader's configuration, which does not depend on the term.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderConfig<R: Rules> {
     pub(super) rules: R,
     pub(super) settings: LeaderSettings,
     pub(super) members: Vec<Member>,
     pub(super) weights: Vec<u32>,
-    pub(super) levelling: Levelling,
+    pub(super) rebalancing: RebalancingMode,
     pub(super) flaps: FlapRule,
-    /// The bound on leases in the control log.
+    /// The lease bound in the control log.
     pub(super) bound: LeaseBound,
 }
 
@@ -51,87 +52,87 @@ impl<R: Rules> LeaderConfig<R> {
     }
 }
 
-/// What is being written into the control log.
+/// The control log writes that are in flight or queued.
 #[derive(Clone, Debug, Default)]
-struct Writing {
-    ticket: u64,
-    /// The proposal that is being written. There is one at a time, since the next one builds on its result.
-    proposal: Option<(Ticket, Time)>,
-    /// The commits that are being written. Shards that become ready in the meantime form the next one.
-    commits: BTreeMap<Ticket, (Time, Epoch, Vec<ShardId>)>,
+struct PendingWrites {
+    last_id: u64,
+    /// The proposal being written. There is only one at a time, because the next one builds on its result.
+    proposal: Option<(WriteId, Time)>,
+    /// The commits being written. Shards that become ready in the meantime go into the next commit.
+    commits: BTreeMap<WriteId, (Time, Epoch, Vec<ShardId>)>,
     ready: BTreeMap<Epoch, Vec<ShardId>>,
 }
 
-impl Writing {
-    fn ticket(&mut self) -> Ticket {
-        self.ticket += 1;
-        Ticket(self.ticket)
+impl PendingWrites {
+    fn next_id(&mut self) -> WriteId {
+        self.last_id += 1;
+        WriteId(self.last_id)
     }
 }
 
-/// One leader in one term.
+/// A leader's state in one term.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderTerm {
     term: Term,
-    granting: Granting,
-    nodes: Nodes,
-    flaps: Flaps,
+    grantor: LeaseGrantor,
+    nodes: NodeTracker,
+    flaps: FlapDetector,
     rounds: Rounds,
-    moves: Moves,
+    moves: MoveScheduler,
     takeovers: Takeovers,
-    orders: Orders,
-    rests: Rests,
-    /// Balancing has begun and continues.
-    levels: bool,
-    tries: Tries,
-    troubles: BTreeMap<ShardId, (Epoch, Trouble)>,
-    writing: Writing,
-    out: Outbox,
-    /// What the last survey saw. The next one is made when something has changed.
-    outlook: Outlook,
+    manual_plans: ManualPlans,
+    cooldowns: Cooldowns,
+    /// Whether rebalancing is in progress.
+    is_rebalancing: bool,
+    retries: ProposalRetries,
+    owner_faults: BTreeMap<ShardId, (Epoch, OwnerFault)>,
+    writes: PendingWrites,
+    out: LeaderOutbox,
+    /// The result of the last scan of all shards. A change triggers the next scan.
+    last_scan: ScanState,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Outlook {
-    /// Something has changed since the last survey.
+struct ScanState {
+    /// Something has changed since the last scan.
     stale: bool,
     live: Vec<NodeId>,
-    surveyed: Option<Time>,
+    scanned_at: Option<Time>,
     unavailable: Vec<ShardId>,
 }
 
 impl LeaderTerm {
-    /// Begins with what the control state says.
-    pub(super) fn begin<R: Rules>(
+    /// Starts the term from the applied control state.
+    pub(super) fn new<R: Rules>(
         config: &LeaderConfig<R>,
         now: Time,
         (term, elected): (Term, Time),
         control: &ShardControl,
     ) -> LeaderTerm {
         let mut rounds = Rounds::default();
-        for (shard, _) in control.pendings() {
-            rounds.follow(now, control, shard);
+        for (shard, _) in control.pending_proposals() {
+            rounds.handle_applied(now, control, shard);
         }
         LeaderTerm {
             term,
-            granting: Granting::begin(now, elected, config.bound, &config.settings.timing),
-            nodes: Nodes::new(now),
-            flaps: Flaps::new(now),
+            grantor: LeaseGrantor::new(now, elected, config.bound, &config.settings.timing),
+            nodes: NodeTracker::new(now),
+            flaps: FlapDetector::new(now),
             rounds,
-            moves: Moves::default(),
+            moves: MoveScheduler::default(),
             takeovers: Takeovers::default(),
-            orders: Orders::default(),
-            rests: Rests::default(),
-            levels: false,
-            tries: Tries::default(),
-            troubles: BTreeMap::new(),
-            writing: Writing::default(),
-            out: Outbox::default(),
-            outlook: Outlook { stale: true, ..Outlook::default() },
+            manual_plans: ManualPlans::default(),
+            cooldowns: Cooldowns::default(),
+            is_rebalancing: false,
+            retries: ProposalRetries::default(),
+            owner_faults: BTreeMap::new(),
+            writes: PendingWrites::default(),
+            out: LeaderOutbox::default(),
+            last_scan: ScanState { stale: true, ..ScanState::default() },
         }
     }
 
-    /// Takes one event.
+    /// Handles one event.
     pub(super) fn step<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
@@ -141,17 +142,17 @@ impl LeaderTerm {
         commands: &mut Vec<LeaderCommand>,
     ) {
         match event {
-            LeaderEvent::QuorumHeard { sent } => self.granting.hear(sent),
-            LeaderEvent::OthersUnheard { since } => self.granting.others_unheard(since),
-            LeaderEvent::StoodStill => self.granting.forget(config.rules),
+            LeaderEvent::QuorumAcked { sent } => self.grantor.record_quorum_ack(sent),
+            LeaderEvent::EarlierLeadersLastContact { since } => self.grantor.record_earlier_contact(since),
+            LeaderEvent::MachinePaused => self.grantor.handle_pause(config.rules),
             LeaderEvent::Message { from, message } => {
-                self.hear(config, now, control, from, message, commands)
+                self.handle_message(config, now, control, from, message, commands)
             }
-            LeaderEvent::Applied { changed } => self.follow(config, now, control, changed),
-            LeaderEvent::Written { ticket } => self.written(config, now, control, ticket),
+            LeaderEvent::Applied { changed } => self.handle_applied(config, now, control, changed),
+            LeaderEvent::Written { write_id } => self.handle_written(config, now, control, write_id),
             LeaderEvent::Tick => {
                 self.tick(config, now, control);
-                self.watch_flaps(config, now, commands);
+                self.check_flaps(config, now, commands);
             }
             LeaderEvent::Elected { .. }
             | LeaderEvent::Deposed
@@ -160,47 +161,46 @@ impl LeaderTerm {
             | LeaderEvent::Settings(_)
             | LeaderEvent::Leases(_) => {}
         }
-        self.act(config, now, control, commands);
+        self.issue_writes(config, now, control, commands);
         self.out.flush(commands);
     }
 
-    /// The weights have changed.
-    pub(super) fn weigh_anew(&mut self) {
-        self.rests.weigh_anew();
+    pub(super) fn handle_new_weights(&mut self) {
+        self.cooldowns.handle_new_weights();
     }
 
-    /// Whether the node has been heard within the length of a lease.
+    /// Whether the node has renewed within one lease period.
     pub(super) fn is_live<R: Rules>(&self, config: &LeaderConfig<R>, now: Time, node: NodeId) -> bool {
         config.is_member(node) && self.nodes.is_live(node, now, &config.settings.timing)
     }
 
-    /// Whether the node has said that its disk is full.
+    /// Whether the node has reported a full disk.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
         self.nodes.is_full(node)
     }
 
-    /// Whether the node's process is about to end.
+    /// Whether the node has announced that it is shutting down.
     pub(super) fn is_leaving(&self, node: NodeId) -> bool {
         self.nodes.is_leaving(node)
     }
 
-    /// The progress of planned moves.
-    pub(super) fn moves(&self, now: Time) -> (Vec<MoveStatus>, usize, MovesEnded) {
-        (self.moves.status(now), self.moves.waiting(), self.moves.tally().ended())
+    /// Returns the progress of planned moves.
+    pub(super) fn moves(&self, now: Time) -> (Vec<MoveStatus>, usize, MoveTotals) {
+        (self.moves.status(now), self.moves.waiting(), self.moves.counters().totals())
     }
 
-    /// The outcomes of all changes so far.
-    pub(super) fn tally(&self) -> (Term, &Tally) {
-        (self.term, self.moves.tally())
+    /// Returns the term and the outcomes of all changes so far.
+    pub(super) fn move_counters(&self) -> (Term, &MoveCounters) {
+        (self.term, self.moves.counters())
     }
 
-    /// The moves that were given up repeatedly.
-    pub(super) fn setbacks(&self, now: Time) -> Vec<MoveSetback> {
-        self.moves.setbacks(now)
+    /// Returns the moves that have stalled repeatedly.
+    pub(super) fn stalled_moves(&self, now: Time) -> Vec<StalledMove> {
+        self.moves.stalled_moves(now)
     }
 
-    /// The members that have renewed within the length of a lease, in order.
-    fn live<R: Rules>(&self, config: &LeaderConfig<R>, now: Time) -> Vec<NodeId> {
+    /// Returns the members that have renewed within one lease period, sorted.
+    fn live_nodes<R: Rules>(&self, config: &LeaderConfig<R>, now: Time) -> Vec<NodeId> {
         let nodes = config.members.iter().map(|member| member.replica.node);
         let timing = &config.settings.timing;
         let mut live: Vec<NodeId> = nodes.filter(|node| self.nodes.is_live(*node, now, timing)).collect();
@@ -208,7 +208,7 @@ impl LeaderTerm {
         live
     }
 
-    fn hear<R: Rules>(
+    fn handle_message<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
@@ -219,58 +219,60 @@ impl LeaderTerm {
     ) {
         match message {
             ToLeader::Renew { boot, disk, number } => {
-                if self.nodes.is_current(from, boot) {
-                    self.nodes.renewed(from, now, disk);
-                    self.flaps.heard(now, from, boot, self.nodes.came_in_order(from));
+                if self.nodes.accept_boot(from, boot) {
+                    self.nodes.record_renewal(from, now, disk);
+                    self.flaps.record_renewal(now, from, boot, self.nodes.restarted_gracefully(from));
                     self.grant(config, now, control, from, (boot, number), commands);
                 }
             }
             ToLeader::SealAck { boot, disk, number, through, tails } => {
-                if !self.nodes.is_current(from, boot) {
+                if !self.nodes.accept_boot(from, boot) {
                     return;
                 }
-                self.sealed(config, now, control, (from, disk), (through, tails));
+                self.handle_seal_ack(config, now, control, (from, disk), (through, tails));
                 let current = control.newest_proposal();
                 let verdict =
                     if through < current { SealVerdict::Behind { current } } else { SealVerdict::Ok };
-                let answer = FromLeader::SealAnswer { term: self.term, boot, number, verdict };
-                commands.push(LeaderCommand::Send { to: from, message: answer });
+                let reply = FromLeader::SealReply { term: self.term, boot, number, verdict };
+                commands.push(LeaderCommand::Send { to: from, message: reply });
             }
             ToLeader::Confirm { boot, shards } => {
-                if self.nodes.is_current(from, boot) {
-                    self.confirmed(config, now, control, from, shards);
+                if self.nodes.accept_boot(from, boot) {
+                    self.handle_confirm(config, now, control, from, shards);
                 }
             }
-            ToLeader::Trouble { boot, lost, stuck } => {
-                if self.nodes.is_current(from, boot) {
-                    self.note_troubles(control, lost, Trouble::Lost);
-                    self.note_troubles(control, stuck, Trouble::Stuck(from));
+            ToLeader::CannotServe { boot, lost, stuck } => {
+                if self.nodes.accept_boot(from, boot) {
+                    self.record_faults(control, lost, OwnerFault::Restarted);
+                    self.record_faults(control, stuck, OwnerFault::Stuck(from));
                 }
             }
-            ToLeader::Learnt { shards } => {
-                shards.into_iter().for_each(|at| self.moves.learnt(now, control, at, &mut self.out));
+            ToLeader::CaughtUp { shards } => {
+                shards
+                    .into_iter()
+                    .for_each(|at| self.moves.handle_caught_up(now, control, at, &mut self.out));
             }
-            ToLeader::Learning { shards } => {
-                shards.into_iter().for_each(|(at, progress)| self.moves.advanced(now, at, progress));
+            ToLeader::CatchingUp { shards } => {
+                shards.into_iter().for_each(|(at, progress)| self.moves.handle_progress(now, at, progress));
             }
-            ToLeader::Held { shards } => shards.into_iter().for_each(|at| self.moves.held(now, at)),
+            ToLeader::Held { shards } => shards.into_iter().for_each(|at| self.moves.handle_held(now, at)),
             ToLeader::Leaving { boot } => {
-                if self.nodes.is_current(from, boot) {
-                    self.outlook.stale |= self.nodes.leaves(from, boot);
+                if self.nodes.accept_boot(from, boot) {
+                    self.last_scan.stale |= self.nodes.record_leaving(from, boot);
                 }
             }
             ToLeader::Space { boot, number, space } => {
-                if self.nodes.is_current(from, boot) && self.nodes.said_space(from, number, space) {
-                    self.outlook.stale = true;
-                    if space == Space::Full {
-                        self.moves.drop_towards(from);
+                if self.nodes.accept_boot(from, boot) && self.nodes.record_space(from, number, space) {
+                    self.last_scan.stale = true;
+                    if space == DiskState::Full {
+                        self.moves.abort_moves_to(from);
                     }
                 }
             }
         }
     }
 
-    fn sealed<R: Rules>(
+    fn handle_seal_ack<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
@@ -279,31 +281,32 @@ impl LeaderTerm {
         (through, tails): (Epoch, Vec<(ShardEpoch, Tail)>),
     ) {
         for (at, tail) in &tails {
-            self.rounds.sealed(*at, Seal { replica: Replica { node, disk }, tail: *tail });
+            self.rounds.record_seal(*at, Seal { replica: Replica { node, disk }, tail: *tail });
         }
-        if self.nodes.sealed(node, through) {
-            self.gather(config, now, control);
-            self.release(config, now, control);
+        if self.nodes.record_seal(node, through) {
+            self.start_recoveries(config, now, control);
+            self.retry_blocked_commits(config, now, control);
         }
         for (at, _) in tails {
             self.rounds.recover(config.rules, now, control, at.shard, &mut self.out);
         }
     }
 
-    /// Continues proposals whose seals are complete, or have been awaited for long enough.
-    fn gather<R: Rules>(&mut self, config: &LeaderConfig<R>, now: Time, control: &ShardControl) {
+    /// Starts recovery for proposals that have all their seals, or have waited long enough for them.
+    fn start_recoveries<R: Rules>(&mut self, config: &LeaderConfig<R>, now: Time, control: &ShardControl) {
         let timing = &config.settings.timing;
-        let live = self.live(config, now);
+        let live = self.live_nodes(config, now);
         let nodes = &self.nodes;
-        let ready = self.rounds.gathered(|epoch, since| {
-            now.since(since) >= timing.ack_wait || live.iter().all(|node| nodes.through(*node) >= epoch)
+        let ready = self.rounds.take_recoverable(|epoch, since| {
+            now.since(since) >= timing.ack_wait
+                || live.iter().all(|node| nodes.sealed_through(*node) >= epoch)
         });
         for shard in ready {
             self.rounds.recover(config.rules, now, control, shard, &mut self.out);
         }
     }
 
-    fn confirmed<R: Rules>(
+    fn handle_confirm<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
@@ -312,12 +315,13 @@ impl LeaderTerm {
         shards: Vec<ShardEpoch>,
     ) {
         for at in shards {
-            let named = control.pending(at.shard).is_some_and(|pending| pending.is_owned_by(from));
-            if let Some(round) = self.rounds.at(at).filter(|_| named) {
+            let is_proposed_owner =
+                control.pending(at.shard).is_some_and(|pending| pending.is_owned_by(from));
+            if let Some(round) = self.rounds.get_mut(at).filter(|_| is_proposed_owner) {
                 round.confirmed = true;
-                // A node that has recovered under an epoch has sealed it.
+                // A node that has recovered in an epoch has also sealed it.
                 if old_owner(control, at.shard) == Some(from) {
-                    self.ready(at);
+                    self.queue_commit(at);
                 } else {
                     self.try_commit(config, now, control, at.shard);
                 }
@@ -325,14 +329,19 @@ impl LeaderTerm {
         }
     }
 
-    /// Checks confirmed shards again whose old owner might still have served.
-    fn release<R: Rules>(&mut self, config: &LeaderConfig<R>, now: Time, control: &ShardControl) {
-        for shard in std::mem::take(&mut self.rounds.lingering) {
+    /// Rechecks confirmed shards that were waiting for their old owner to stop serving.
+    fn retry_blocked_commits<R: Rules>(
+        &mut self,
+        config: &LeaderConfig<R>,
+        now: Time,
+        control: &ShardControl,
+    ) {
+        for shard in std::mem::take(&mut self.rounds.awaiting_old_owner) {
             self.try_commit(config, now, control, shard);
         }
     }
 
-    /// Commits a confirmed shard, unless its old owner may still serve.
+    /// Commits a confirmed shard, unless its old owner may still be serving.
     fn try_commit<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
@@ -342,78 +351,79 @@ impl LeaderTerm {
     ) {
         let Some(epoch) = control.pending(shard).map(|pending| pending.epoch) else { return };
         let at = ShardEpoch { shard, epoch };
-        if !self.rounds.at(at).is_some_and(|round| round.confirmed && !round.committing) {
+        if !self.rounds.get_mut(at).is_some_and(|round| round.confirmed && !round.committing) {
             return;
         }
-        let over = old_owner(control, shard).is_none_or(|old| self.has_stopped(config, now, old, epoch));
-        if over {
-            self.ready(at);
+        let has_stopped =
+            old_owner(control, shard).is_none_or(|old| self.has_stopped(config, now, old, epoch));
+        if has_stopped {
+            self.queue_commit(at);
         } else {
-            self.rounds.lingering.insert(shard);
+            self.rounds.awaiting_old_owner.insert(shard);
         }
     }
 
-    fn ready(&mut self, at: ShardEpoch) {
-        if let Some(round) = self.rounds.at(at).filter(|round| !round.committing) {
+    fn queue_commit(&mut self, at: ShardEpoch) {
+        if let Some(round) = self.rounds.get_mut(at).filter(|round| !round.committing) {
             round.committing = true;
-            self.writing.ready.entry(at.epoch).or_default().push(at.shard);
+            self.writes.ready.entry(at.epoch).or_default().push(at.shard);
         }
     }
 
-    fn note_troubles(&mut self, control: &ShardControl, shards: Vec<ShardEpoch>, trouble: Trouble) {
+    fn record_faults(&mut self, control: &ShardControl, shards: Vec<ShardEpoch>, fault: OwnerFault) {
         for ShardEpoch { shard, epoch } in shards {
-            let wanted =
+            let current =
                 control.pending(shard).map_or(control.committed().epoch(shard), |pending| pending.epoch);
-            if wanted == epoch {
-                self.troubles.insert(shard, (epoch, trouble));
-                self.outlook.stale = true;
+            if current == epoch {
+                self.owner_faults.insert(shard, (epoch, fault));
+                self.last_scan.stale = true;
             }
         }
     }
 
-    fn follow<R: Rules>(
+    fn handle_applied<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
         control: &ShardControl,
-        changed: Changed,
+        changed: ChangedShards,
     ) {
         let changed: Vec<ShardId> = match changed {
-            Changed::All => control.committed().shards().collect(),
-            Changed::Shards(shards) => shards,
+            ChangedShards::All => control.committed().shards().collect(),
+            ChangedShards::Shards(shards) => shards,
         };
         for shard in changed {
-            self.rounds.follow(now, control, shard);
-            if self.moves.follow(control, shard).is_some_and(Reason::is_levelling) {
-                self.rests.note(shard, now);
+            self.rounds.handle_applied(now, control, shard);
+            if self.moves.handle_applied(control, shard).is_some_and(Reason::is_rebalancing) {
+                self.cooldowns.record_move(shard, now);
             }
-            if let Some(reason) = self.takeovers.follow(control, shard) {
+            if let Some(reason) = self.takeovers.handle_applied(control, shard) {
                 self.moves.count_urgent(reason);
             }
             if control.pending(shard).is_none() {
-                self.tries.committed(shard);
+                self.retries.record_commit(shard);
             }
         }
-        self.outlook.stale = true;
-        self.gather(config, now, control);
+        self.last_scan.stale = true;
+        self.start_recoveries(config, now, control);
     }
 
-    fn written<R: Rules>(
+    fn handle_written<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
         control: &ShardControl,
-        ticket: Ticket,
+        write_id: WriteId,
     ) {
-        self.writing.proposal = self.writing.proposal.filter(|(proposal, _)| *proposal != ticket);
-        if let Some((_, epoch, shards)) = self.writing.commits.remove(&ticket) {
-            self.commit_again(config, now, control, epoch, shards);
+        self.writes.proposal = self.writes.proposal.filter(|(proposal, _)| *proposal != write_id);
+        if let Some((_, epoch, shards)) = self.writes.commits.remove(&write_id) {
+            self.retry_commit(config, now, control, epoch, shards);
         }
-        self.outlook.stale = true;
+        self.last_scan.stale = true;
     }
 
-    /// A commit was written or lost: what is still pending of it is written again.
-    fn commit_again<R: Rules>(
+    /// Called after a commit was written or lost. Commits again any of its shards that are still pending.
+    fn retry_commit<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
@@ -422,7 +432,7 @@ impl LeaderTerm {
         shards: Vec<ShardId>,
     ) {
         for shard in shards {
-            if let Some(round) = self.rounds.at(ShardEpoch { shard, epoch }) {
+            if let Some(round) = self.rounds.get_mut(ShardEpoch { shard, epoch }) {
                 round.committing = false;
                 self.try_commit(config, now, control, shard);
             }
@@ -431,68 +441,69 @@ impl LeaderTerm {
 
     fn tick<R: Rules>(&mut self, config: &LeaderConfig<R>, now: Time, control: &ShardControl) {
         let timing = &config.settings.timing;
-        self.gather(config, now, control);
-        self.release(config, now, control);
-        for shard in self.rounds.forgotten(|asked| now.since(asked) >= timing.resend) {
+        self.start_recoveries(config, now, control);
+        self.retry_blocked_commits(config, now, control);
+        for shard in self.rounds.take_overdue(|requested_at| now.since(requested_at) >= timing.resend) {
             self.rounds.recover(config.rules, now, control, shard, &mut self.out);
         }
         self.moves.tick(now, timing, control, &mut self.out);
-        self.tries.forget(now);
-        self.writing.proposal = self.writing.proposal.filter(|(_, since)| now.since(*since) < timing.retry);
-        let lost = self.writing.commits.extract_if(.., |_, (since, _, _)| now.since(*since) >= timing.retry);
+        self.retries.expire(now);
+        self.writes.proposal = self.writes.proposal.filter(|(_, since)| now.since(*since) < timing.retry);
+        let lost = self.writes.commits.extract_if(.., |_, (since, _, _)| now.since(*since) >= timing.retry);
         for (_, (_, epoch, shards)) in lost.collect::<Vec<_>>() {
-            self.commit_again(config, now, control, epoch, shards);
+            self.retry_commit(config, now, control, epoch, shards);
         }
-        let live = self.live(config, now);
-        if live != self.outlook.live {
-            self.outlook.live = live;
-            self.outlook.stale = true;
+        let live = self.live_nodes(config, now);
+        if live != self.last_scan.live {
+            self.last_scan.live = live;
+            self.last_scan.stale = true;
         }
-        // Rounds and tries have deadlines, so look now and then even if nothing has changed.
-        let looked = self.outlook.surveyed;
-        self.outlook.stale |= looked.is_none_or(|looked| now.since(looked) >= timing.renew_every);
-        if self.outlook.stale && self.writing.proposal.is_none() {
-            self.outlook.surveyed = None;
+        // Rounds and retries have deadlines, so scan periodically even if nothing has changed.
+        let scanned_at = self.last_scan.scanned_at;
+        self.last_scan.stale |=
+            scanned_at.is_none_or(|scanned_at| now.since(scanned_at) >= timing.renew_every);
+        if self.last_scan.stale && self.writes.proposal.is_none() {
+            self.last_scan.scanned_at = None;
         }
     }
 
-    /// Writes what is ready, and what must be proposed.
-    fn act<R: Rules>(
+    /// Writes the commits that are ready and any proposal that is needed.
+    fn issue_writes<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
         control: &ShardControl,
         commands: &mut Vec<LeaderCommand>,
     ) {
-        if self.writing.commits.is_empty() {
-            for (epoch, shards) in std::mem::take(&mut self.writing.ready) {
-                let ticket = self.writing.ticket();
-                self.writing.commits.insert(ticket, (now, epoch, shards.clone()));
-                commands.push(LeaderCommand::Commit { ticket, epoch, term: self.term, shards });
+        if self.writes.commits.is_empty() {
+            for (epoch, shards) in std::mem::take(&mut self.writes.ready) {
+                let write_id = self.writes.next_id();
+                self.writes.commits.insert(write_id, (now, epoch, shards.clone()));
+                commands.push(LeaderCommand::Commit { write_id, epoch, term: self.term, shards });
             }
         }
-        self.bound_leases(config, now, commands);
-        if self.writing.proposal.is_some() {
+        self.write_lease_bound(config, now, commands);
+        if self.writes.proposal.is_some() {
             return;
         }
-        let mut changes = if self.outlook.surveyed.is_none() {
-            self.survey(config, now, control, commands)
+        let mut changes = if self.last_scan.scanned_at.is_none() {
+            self.scan_shards(config, now, control, commands)
         } else {
             Vec::new()
         };
-        self.moves.fill(now, control, config.settings.moves_in_flight, &mut self.out);
-        // A move that has begun and is given up does not begin again.
+        self.moves.start_queued(now, control, config.settings.moves_in_flight, &mut self.out);
+        // A manually requested move starts only once, even if it is later aborted.
         let moves = &self.moves;
-        self.orders.prune(|change| !moves.has(change.shard));
+        self.manual_plans.prune(|change| !moves.is_running(change.shard));
         let urgent: Vec<ShardId> = changes.iter().map(|change| change.shard).collect();
-        let due = self.moves.due(now, &config.settings.timing);
+        let due = self.moves.take_due(now, &config.settings.timing);
         changes.extend(due.into_iter().filter(|change| !urgent.contains(&change.shard)));
         if changes.is_empty() {
             return;
         }
         changes.sort_by_key(|change| change.shard);
-        let ticket = self.writing.ticket();
-        self.writing.proposal = Some((ticket, now));
-        commands.push(LeaderCommand::Propose { ticket, changes });
+        let write_id = self.writes.next_id();
+        self.writes.proposal = Some((write_id, now));
+        commands.push(LeaderCommand::Propose { write_id, changes });
     }
 }

@@ -1,4 +1,4 @@
-//! What a leader reports about moves in progress.
+//! The leader's reports on moves.
 
 use std::time::Duration;
 
@@ -10,66 +10,64 @@ use crate::plan::Reason;
 use super::super::messages::LearnProgress;
 use super::super::timing::Time;
 
-/// How far one planned move has come.
+/// The progress of one planned move.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveStatus {
-    /// The shard.
     pub shard: ShardId,
-    /// Who owns it now.
+    /// The current owner.
     pub from: NodeId,
-    /// Who is to own it.
+    /// The future owner.
     pub owner: NodeId,
-    /// Its future replicas that are new.
+    /// The nodes that gain a replica.
     pub gains: Vec<NodeId>,
-    /// Its replicas that will be removed.
+    /// The nodes that lose a replica.
     pub loses: Vec<NodeId>,
-    /// Why.
     pub reason: Reason,
-    /// The current step.
     pub step: MoveStep,
-    /// For how long the move has been in progress.
-    pub took: Duration,
+    /// Time since the move started.
+    pub elapsed: Duration,
     /// The progress of the new replicas.
     pub progress: LearnProgress,
-    /// How long copying will still take at the current rate; none before there is a rate.
-    pub left: Option<Duration>,
+    /// Estimated copy time remaining at the current rate. `None` until a rate is known.
+    pub remaining: Option<Duration>,
 }
 
 impl MoveStatus {
-    /// The bytes that the new replicas still lack, as far as known.
-    pub fn bytes_to_go(&self) -> u64 {
-        self.progress.whole_bytes.saturating_sub(self.progress.sent_bytes)
+    /// Returns the number of bytes that the new replicas still lack, as far as it is known.
+    pub fn bytes_remaining(&self) -> u64 {
+        self.progress.total_bytes.saturating_sub(self.progress.sent_bytes)
     }
 }
 
-/// How long copying will still take, at the rate since the first bytes were reported: when, and how many.
+/// Estimates the remaining copy time from the rate since `first`, which is the time and byte count of the
+/// first progress report.
 pub(super) fn time_left(now: Time, first: Option<(Time, u64)>, progress: &LearnProgress) -> Option<Duration> {
     let (since, bytes) = first?;
-    let (took, sent) = (now.since(since).as_secs_f64(), progress.sent_bytes.saturating_sub(bytes));
-    let to_go = progress.whole_bytes.saturating_sub(progress.sent_bytes);
-    (sent > 0).then(|| Duration::from_secs_f64(took * to_go as f64 / sent as f64))
+    let (elapsed, sent) = (now.since(since).as_secs_f64(), progress.sent_bytes.saturating_sub(bytes));
+    let remaining = progress.total_bytes.saturating_sub(progress.sent_bytes);
+    (sent > 0).then(|| Duration::from_secs_f64(elapsed * remaining as f64 / sent as f64))
 }
 
-/// The step of a move.
+/// The current step of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MoveStep {
-    /// The new replicas learn, while the owner serves.
+    /// The new replicas are catching up while the owner serves.
     Learning,
-    /// The owner lets running calls end.
+    /// The owner is letting running calls finish.
     Holding,
-    /// It is proposed: sealed, recovered and committed.
+    /// The change has been proposed, and is being sealed, recovered and committed.
     HandingOver,
 }
 
-/// The outcomes of the moves that one leader has begun.
+/// The number of one leader's moves that ended in each outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct MovesEnded {
+pub struct MoveTotals {
     /// Committed.
     pub done: u64,
-    /// Given up, because the learners made no progress or the proposal was not written.
+    /// Aborted because the learners made no progress or the proposal was not written.
     pub stalled: u64,
-    /// Given up, because a target became unreachable.
+    /// Aborted because a target became unreachable or full, or was quarantined.
     pub lost: u64,
-    /// Replaced by another change of the shard.
+    /// Superseded by another change to the shard.
     pub replaced: u64,
 }

@@ -1,136 +1,137 @@
-//! What a leader has heard of each node in its term.
+//! Tracks each node's reports to the leader during one term.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ids::{Boot, DiskId, Epoch, NodeId, Replica};
-use crate::plan::{Member, Standing};
+use crate::plan::{Member, MemberStatus};
 
 use super::super::lease::GrantedLease;
-use super::super::messages::Space;
+use super::super::messages::DiskState;
 use super::super::timing::{Time, Timing};
 
 #[derive(Clone, Debug)]
-struct Seen {
+struct NodeRecord {
     renewed: Time,
     boot: Boot,
     disk: Option<DiskId>,
-    through: Epoch,
+    sealed_through: Epoch,
     lease: GrantedLease,
     leaving: Option<Boot>,
-    /// The previous boot had announced its end.
-    in_order: bool,
-    /// What it last said of its disk in this boot, and with which renewal.
-    space: (u64, Space),
+    /// The previous boot announced its shutdown.
+    graceful_restart: bool,
+    /// The node's latest disk space report in this boot, and the number of the renewal that it came with.
+    space: (u64, DiskState),
 }
 
-/// The nodes, as one leader has heard them.
+/// The leader's view of all nodes.
 #[derive(Clone, Debug)]
-pub(super) struct Nodes {
+pub(super) struct NodeTracker {
     since: Time,
-    seen: BTreeMap<NodeId, Seen>,
+    records: BTreeMap<NodeId, NodeRecord>,
     /// When each member joined. For members from before this term, that is the start of the term.
     joined: BTreeMap<NodeId, Time>,
 }
 
-impl Nodes {
-    /// Nothing has been heard yet. Every node has half the length of a lease to report.
-    pub(super) fn new(now: Time) -> Nodes {
-        Nodes { since: now, seen: BTreeMap::new(), joined: BTreeMap::new() }
+impl NodeTracker {
+    /// Creates an empty tracker. Each node has half a lease period to report.
+    pub(super) fn new(now: Time) -> NodeTracker {
+        NodeTracker { since: now, records: BTreeMap::new(), joined: BTreeMap::new() }
     }
 
-    fn seen(&mut self, node: NodeId) -> &mut Seen {
+    fn record_mut(&mut self, node: NodeId) -> &mut NodeRecord {
         let since = self.since;
-        self.seen.entry(node).or_insert_with(|| Seen {
+        self.records.entry(node).or_insert_with(|| NodeRecord {
             renewed: since,
             boot: Boot(0),
             disk: None,
-            through: Epoch(0),
+            sealed_through: Epoch(0),
             lease: GrantedLease::default(),
             leaving: None,
-            in_order: false,
-            space: (0, Space::Ample),
+            graceful_restart: false,
+            space: (0, DiskState::Available),
         })
     }
 
-    /// Notes the boot of a message; false if it comes from a boot that is over.
-    pub(super) fn is_current(&mut self, node: NodeId, boot: Boot) -> bool {
-        let seen = self.seen(node);
-        if boot > seen.boot {
-            seen.in_order = seen.leaving == Some(seen.boot);
-            seen.boot = boot;
-            seen.leaving = None;
-            seen.space = (0, Space::Ample);
+    /// Records the boot that sent a message. Returns false if that boot has ended.
+    pub(super) fn accept_boot(&mut self, node: NodeId, boot: Boot) -> bool {
+        let record = self.record_mut(node);
+        if boot > record.boot {
+            record.graceful_restart = record.leaving == Some(record.boot);
+            record.boot = boot;
+            record.leaving = None;
+            record.space = (0, DiskState::Available);
         }
-        boot == seen.boot
+        boot == record.boot
     }
 
-    /// Notes a renewal, and the disk of the node's logs.
-    pub(super) fn renewed(&mut self, node: NodeId, now: Time, disk: DiskId) {
-        let seen = self.seen(node);
-        seen.renewed = now;
-        seen.disk = Some(disk);
+    /// Records a renewal and the disk that holds the node's logs.
+    pub(super) fn record_renewal(&mut self, node: NodeId, now: Time, disk: DiskId) {
+        let record = self.record_mut(node);
+        record.renewed = now;
+        record.disk = Some(disk);
     }
 
-    /// Whether the node's logs are on this disk, as far as is known.
-    pub(super) fn is_on(&self, replica: Replica) -> bool {
-        self.seen.get(&replica.node).and_then(|seen| seen.disk).is_none_or(|disk| disk == replica.disk)
+    /// Whether the node's logs are on the replica's disk, as far as is known.
+    pub(super) fn is_current_disk(&self, replica: Replica) -> bool {
+        self.records.get(&replica.node).and_then(|record| record.disk).is_none_or(|disk| disk == replica.disk)
     }
 
-    /// Notes the grant of a lease of this length that is made now.
-    pub(super) fn grant(&mut self, node: NodeId, now: Time, proposal: Epoch, lease: Duration) {
-        self.seen(node).lease.grant(now, proposal, lease);
+    /// Records that a lease of length `lease` is granted now.
+    pub(super) fn record_grant(&mut self, node: NodeId, now: Time, proposal: Epoch, lease: Duration) {
+        self.record_mut(node).lease.grant(now, proposal, lease);
     }
 
-    /// Notes what a node has sealed; returns whether that is new.
-    pub(super) fn sealed(&mut self, node: NodeId, through: Epoch) -> bool {
-        let seen = self.seen(node);
-        let news = through > seen.through;
-        seen.through = seen.through.max(through);
-        news
+    /// Records that the node has sealed all proposals up to `through`. Returns whether that is new
+    /// information.
+    pub(super) fn record_seal(&mut self, node: NodeId, through: Epoch) -> bool {
+        let record = self.record_mut(node);
+        let changed = through > record.sealed_through;
+        record.sealed_through = record.sealed_through.max(through);
+        changed
     }
 
-    /// Notes that a node's process is about to end; returns whether that is new.
-    pub(super) fn leaves(&mut self, node: NodeId, boot: Boot) -> bool {
-        self.seen(node).leaving.replace(boot) != Some(boot)
+    /// Records that the node is shutting down. Returns whether that is new information.
+    pub(super) fn record_leaving(&mut self, node: NodeId, boot: Boot) -> bool {
+        self.record_mut(node).leaving.replace(boot) != Some(boot)
     }
 
-    /// Notes what a node says of its disk; returns whether that is new.
-    pub(super) fn said_space(&mut self, node: NodeId, number: u64, space: Space) -> bool {
-        let known = &mut self.seen(node).space;
-        let news = number >= known.0 && space != known.1;
+    /// Records the node's disk space report. Returns whether the status changed.
+    pub(super) fn record_space(&mut self, node: NodeId, number: u64, space: DiskState) -> bool {
+        let known = &mut self.record_mut(node).space;
+        let changed = number >= known.0 && space != known.1;
         if number >= known.0 {
             *known = (number, space);
         }
-        news
+        changed
     }
 
-    /// Whether the node has no room for anything new.
+    /// Whether the node's disk is full.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
-        self.seen.get(&node).is_some_and(|seen| seen.space.1 == Space::Full)
+        self.records.get(&node).is_some_and(|record| record.space.1 == DiskState::Full)
     }
 
-    /// The proposal up to which the node has sealed everything.
-    pub(super) fn through(&self, node: NodeId) -> Epoch {
-        self.seen.get(&node).map_or(Epoch(0), |seen| seen.through)
+    /// Returns the proposal up to which the node has sealed all shards.
+    pub(super) fn sealed_through(&self, node: NodeId) -> Epoch {
+        self.records.get(&node).map_or(Epoch(0), |record| record.sealed_through)
     }
 
-    /// Whether every lease from this leader has expired that the node could use without having applied this
-    /// proposal.
-    pub(super) fn is_out_before(&self, node: NodeId, now: Time, proposal: Epoch) -> bool {
-        self.seen.get(&node).is_none_or(|seen| seen.lease.is_out_before(now, proposal))
+    /// Whether every lease from this leader that the node could use without applying `proposal` has expired.
+    pub(super) fn leases_expired_before(&self, node: NodeId, now: Time, proposal: Epoch) -> bool {
+        self.records.get(&node).is_none_or(|record| record.lease.expired_before(now, proposal))
     }
 
-    /// When the node was last heard, or this leader began.
-    pub(super) fn heard(&self, node: NodeId) -> Time {
-        self.seen.get(&node).map_or(self.since, |seen| seen.renewed)
+    /// Returns the time of the node's last renewal, or else the start of this term.
+    pub(super) fn last_renewal(&self, node: NodeId) -> Time {
+        self.records.get(&node).map_or(self.since, |record| record.renewed)
     }
 
-    /// Whether the node has renewed within the length of a lease. A node that has not renewed in this term
-    /// has only half of that: nodes renew as soon as they hear a new leader, and a quorum has heard this one.
+    /// Whether the node has renewed within one lease period. A node that has not renewed in this term gets
+    /// only half of that, because nodes renew as soon as they learn of a new leader, and a quorum already
+    /// knows this one.
     pub(super) fn is_live(&self, node: NodeId, now: Time, timing: &Timing) -> bool {
-        let has_renewed = self.seen.get(&node).is_some_and(|seen| seen.disk.is_some());
-        now.since(self.heard(node)) < if has_renewed { timing.lease } else { timing.lease / 2 }
+        let has_renewed = self.records.get(&node).is_some_and(|record| record.disk.is_some());
+        now.since(self.last_renewal(node)) < if has_renewed { timing.lease } else { timing.lease / 2 }
     }
 
     /// Records when new members joined.
@@ -140,39 +141,42 @@ impl Nodes {
         self.joined = members.iter().map(|member| entry(member.replica.node)).collect();
     }
 
-    /// The unreachable members that have a replacement: a node that joined after their last renewal. A new
-    /// node has to copy replicas anyway, so it copies the missing ones without waiting for `replica_grace`.
-    /// Each new node replaces one member, preferably in its own zone.
+    /// Returns the unreachable members that have a replacement, which is a node that joined after their last
+    /// renewal. A new node has to copy replicas anyway, so it copies the missing ones without waiting for
+    /// `replica_grace`. Each new node replaces one member, preferably in its own zone.
     pub(super) fn replaced(&self, members: &[Member], now: Time, timing: &Timing) -> BTreeSet<NodeId> {
-        let heard = |member: &Member| self.heard(member.replica.node);
+        let last_renewal = |member: &Member| self.last_renewal(member.replica.node);
         let (mut absent, present): (Vec<&Member>, Vec<&Member>) =
-            members.iter().partition(|member| now.since(heard(member)) >= timing.lease);
+            members.iter().partition(|member| now.since(last_renewal(member)) >= timing.lease);
         // A member that has not renewed since it joined has no replicas to replace.
-        absent.retain(|member| self.joined.get(&member.replica.node).is_some_and(|at| *at <= heard(member)));
+        absent.retain(|member| {
+            self.joined.get(&member.replica.node).is_some_and(|at| *at <= last_renewal(member))
+        });
         let mut replaced = BTreeSet::new();
         for new in present {
-            let accepts_replicas = matches!(new.standing, Standing::Live | Standing::Unfit)
+            let accepts_replicas = matches!(new.status, MemberStatus::Live | MemberStatus::Ineligible)
                 && new.capacity > 0
                 && !self.is_full(new.replica.node);
             let Some(joined) = self.joined.get(&new.replica.node).filter(|_| accepts_replicas) else {
                 continue;
             };
-            let candidates =
-                absent.iter().filter(|old| heard(old) < *joined && !replaced.contains(&old.replica.node));
-            if let Some(old) = candidates.min_by_key(|old| (old.zone != new.zone, heard(old))) {
+            let candidates = absent
+                .iter()
+                .filter(|old| last_renewal(old) < *joined && !replaced.contains(&old.replica.node));
+            if let Some(old) = candidates.min_by_key(|old| (old.zone != new.zone, last_renewal(old))) {
                 replaced.insert(old.replica.node);
             }
         }
         replaced
     }
 
-    /// Whether the previous process had announced its end.
-    pub(super) fn came_in_order(&self, node: NodeId) -> bool {
-        self.seen.get(&node).is_some_and(|seen| seen.in_order)
+    /// Whether the node's previous process announced its shutdown.
+    pub(super) fn restarted_gracefully(&self, node: NodeId) -> bool {
+        self.records.get(&node).is_some_and(|record| record.graceful_restart)
     }
 
-    /// Whether the node's process is about to end.
+    /// Whether the node has announced that it is shutting down.
     pub(super) fn is_leaving(&self, node: NodeId) -> bool {
-        self.seen.get(&node).is_some_and(|seen| seen.leaving == Some(seen.boot))
+        self.records.get(&node).is_some_and(|record| record.leaving == Some(record.boot))
     }
 }

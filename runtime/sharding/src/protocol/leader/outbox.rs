@@ -1,4 +1,4 @@
-//! Gathers what a leader says to each node in one step into few messages.
+//! Batches the leader's messages to each node within one step.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use crate::ids::{NodeId, Replica};
 use super::super::messages::{FromLeader, Learners, MESSAGE_SHARDS_MAX, ShardEpoch};
 use super::LeaderCommand;
 
-/// What one step has gathered so far; empty between steps.
+/// The messages collected during the current step. Empty between steps.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outbox {
+pub(super) struct LeaderOutbox {
     recovers: BTreeMap<NodeId, Vec<(ShardEpoch, Option<Replica>)>>,
     learns: BTreeMap<NodeId, Vec<(ShardEpoch, Learners)>>,
     holds: BTreeMap<NodeId, Vec<ShardEpoch>>,
 }
 
-impl Outbox {
+impl LeaderOutbox {
     pub(super) fn recover(&mut self, owner: NodeId, shard: ShardEpoch, source: Option<Replica>) {
         self.recovers.entry(owner).or_default().push((shard, source));
     }
@@ -28,7 +28,7 @@ impl Outbox {
         self.holds.entry(owner).or_default().push(shard);
     }
 
-    /// Hands everything out.
+    /// Drains all messages into `commands`.
     pub(super) fn flush(&mut self, commands: &mut Vec<LeaderCommand>) {
         for (to, list) in std::mem::take(&mut self.recovers) {
             send(commands, to, list, |shards| FromLeader::Recover { shards });

@@ -1,4 +1,4 @@
-//! Plans that a leader shows to operators, and what they may order.
+//! Types for previewing and executing plans.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,12 +6,13 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{NodeId, ParseIdError, ShardId};
-use crate::plan::{NodeBalance, Planned, Reason};
+use crate::plan::{NodeBalance, PlannedChange, Reason};
 
 use super::super::control::ShardControl;
 
-/// The most additional nodes that a plan may assume: more is not a question of balance.
-pub const SUPPOSED_NODES_MAX: u32 = 64;
+/// Maximum number of additional nodes that a plan may simulate. More would no longer be a matter of
+/// rebalancing.
+pub const SIMULATED_NODES_MAX: u32 = 64;
 
 /// Identifies a plan: a digest of its map and its moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -19,10 +20,10 @@ pub const SUPPOSED_NODES_MAX: u32 = 64;
 pub struct PlanId(NodeId);
 
 impl PlanId {
-    /// The id of this plan for that map.
-    pub fn of(control: &ShardControl, planned: &[Planned]) -> PlanId {
-        let mut digest = Digest::of_map(control);
-        for Planned { change, .. } in planned {
+    /// Computes the ID of the plan `planned` on the map in `control`.
+    pub fn new(control: &ShardControl, planned: &[PlannedChange]) -> PlanId {
+        let mut digest = Digest::from_map(control);
+        for PlannedChange { change, .. } in planned {
             digest.add(u64::from(change.shard.0));
             digest.add(change.base.0);
             digest.add(change.owner.0);
@@ -31,7 +32,7 @@ impl PlanId {
                 digest.add(replica.disk.0);
             }
         }
-        PlanId(NodeId(digest.end()))
+        PlanId(NodeId(digest.finish()))
     }
 }
 
@@ -49,22 +50,22 @@ impl fmt::Display for PlanId {
     }
 }
 
-/// The state of a map: the epochs of all shards, committed and pending.
+/// Returns a digest of the committed and pending epochs of all shards.
 pub(super) fn map_digest(control: &ShardControl) -> u64 {
-    Digest::of_map(control).end()
+    Digest::from_map(control).finish()
 }
 
-/// FNV-1a over 64-bit words, mixed at the end. It distinguishes plans for people; safety does not depend on
+/// FNV-1a over 64-bit words, with a final mix. It lets operators tell plans apart. Safety does not depend on
 /// it.
 struct Digest(u64);
 
 impl Digest {
-    fn of_map(control: &ShardControl) -> Digest {
+    fn from_map(control: &ShardControl) -> Digest {
         let mut digest = Digest(0xcbf2_9ce4_8422_2325);
         for shard in control.committed().shards() {
             digest.add(control.committed().epoch(shard).0);
         }
-        for (shard, pending) in control.pendings() {
+        for (shard, pending) in control.pending_proposals() {
             digest.add(u64::from(shard.0));
             digest.add(pending.epoch.0);
         }
@@ -77,48 +78,48 @@ impl Digest {
         }
     }
 
-    fn end(self) -> u64 {
+    fn finish(self) -> u64 {
         (self.0 ^ (self.0 >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 }
 
-/// What to plan for; without assumptions, the cluster as it is.
+/// A request to preview a plan. Without assumptions, the plan is for the cluster as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlanAsk {
-    /// Nodes that are assumed to drain.
+pub struct PreviewRequest {
+    /// Nodes that are assumed to be draining.
     pub without: Vec<NodeId>,
-    /// How many empty nodes of average capacity are assumed to have joined.
+    /// The number of empty nodes of average capacity that are assumed to have joined.
     pub with_nodes: u32,
-    /// The weights that shards are assumed to have, one per shard.
+    /// The assumed weights, one per shard.
     pub weights: Option<Vec<u32>>,
 }
 
-impl PlanAsk {
-    /// The first assumption, if there is one.
-    pub(super) fn supposes(&self) -> Option<Supposed> {
+impl PreviewRequest {
+    /// Returns the first assumption, if there is one.
+    pub(super) fn assumption(&self) -> Option<PlanAssumption> {
         if self.with_nodes > 0 {
-            Some(Supposed::MoreNodes)
+            Some(PlanAssumption::MoreNodes)
         } else if !self.without.is_empty() {
-            Some(Supposed::FewerNodes)
+            Some(PlanAssumption::FewerNodes)
         } else {
-            self.weights.as_ref().map(|_| Supposed::OtherWeights)
+            self.weights.as_ref().map(|_| PlanAssumption::OtherWeights)
         }
     }
 }
 
-/// An assumption of a plan.
+/// An assumption that makes a plan hypothetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Supposed {
-    /// Nodes have joined.
+pub enum PlanAssumption {
+    /// Additional nodes have joined.
     #[error(
         "the plan assumes nodes that have not joined: add them, and the leader will move shards to them \
          automatically"
     )]
     MoreNodes,
-    /// Nodes are drained.
+    /// Some nodes are drained.
     #[error("the plan excludes nodes that are not draining: drain them with `shardloom node drain`")]
     FewerNodes,
-    /// Another weigher has set the weights.
+    /// A different weigher has set the weights.
     #[error(
         "the plan uses shard weights from a weigher that is not active: activate that weigher with \
          `shardloom weigher set`"
@@ -126,97 +127,91 @@ pub enum Supposed {
     OtherWeights,
 }
 
-/// Whether the leader moves shards for balance by itself.
+/// Whether the leader rebalances automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Levelling {
-    /// It does.
+pub enum RebalancingMode {
     #[default]
     On,
-    /// It does not, until it is told to.
+    /// The leader rebalances only on request.
     Paused,
 }
 
-/// A plan as operators see it.
+/// A plan as presented to operators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Preview {
-    /// Its name.
+pub struct PlanPreview {
     pub id: PlanId,
-    /// Its assumption; such a plan cannot be carried out.
-    pub supposes: Option<Supposed>,
-    /// What would move, in order of shards.
+    /// The plan's assumption, if any. Such a plan cannot be executed.
+    pub assumption: Option<PlanAssumption>,
+    /// The moves, in shard order.
     pub moves: Vec<PlannedMove>,
-    /// All nodes, including assumed ones.
-    pub nodes: Vec<NodeOutlook>,
-    /// Moves that are in progress or ordered already. The plan starts from the map that they lead to, and
-    /// does not list them.
-    pub under_way: u32,
-    /// Shards that are not moved for balance now, because they were moved recently.
-    pub resting: u32,
-    /// Whether the leader would carry it out by itself.
-    pub levelling: Levelling,
+    /// All nodes, including simulated ones.
+    pub nodes: Vec<NodeForecast>,
+    /// The number of moves that are already running or requested. The plan starts from the map that they
+    /// produce, and does not list them.
+    pub in_progress: u32,
+    /// The number of shards that are excluded from rebalancing because they moved recently.
+    pub cooling_down: u32,
+    /// Whether the leader would execute the plan automatically.
+    pub rebalancing: RebalancingMode,
 }
 
-/// The planned change of one shard.
+/// The planned change to one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedMove {
-    /// The shard.
     pub shard: ShardId,
-    /// Who owns it now.
+    /// The current owner.
     pub from: Option<NodeId>,
-    /// Who is to own it.
+    /// The future owner.
     pub to: NodeId,
-    /// Its new replicas, to which data is copied.
+    /// The nodes that gain a replica, to which data is copied.
     pub gains: Vec<NodeId>,
-    /// Its replicas that will be removed.
+    /// The nodes that lose a replica.
     pub loses: Vec<NodeId>,
-    /// Why.
     pub reason: Reason,
 }
 
-/// The load of a node, now and after the plan.
+/// A node's load before and after the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeOutlook {
-    /// The node.
+pub struct NodeForecast {
     pub node: NodeId,
-    /// Its number, from 1, if it is only assumed.
-    pub supposed: Option<u32>,
-    /// Its load once the current changes are done.
+    /// The node's number, starting at 1, if it is simulated.
+    pub simulated: Option<u32>,
+    /// The load once the changes in progress are complete.
     pub before: NodeBalance,
-    /// Its load after the plan.
+    /// The load after the plan.
     pub after: NodeBalance,
 }
 
-/// An order to the leader.
+/// An operator's request to move shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Order {
-    /// To carry out a plan that it has shown.
+pub enum RebalanceOrder {
+    /// Execute a plan that the leader has previewed.
     Plan(PlanId),
-    /// To balance the cluster now, even below the threshold and within the cool-down.
+    /// Rebalance now, ignoring the threshold and the cooldown.
     Now,
 }
 
-/// What a leader has accepted.
+/// A plan that the leader has accepted for execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ordered {
-    /// The plan.
+pub struct AcceptedPlan {
     pub id: PlanId,
-    /// How many shards it moves.
+    /// The number of shards that the plan moves.
     pub moves: u32,
 }
 
-/// Why a leader refuses to plan, or to carry out a plan. Nothing has changed.
+/// The reason why the leader declined to create or execute a plan. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum PlanRefusal {
-    /// Another node leads, or none.
+pub enum PlanRejection {
+    /// Another node is the leader, or there is none.
     #[error("this node is not the leader")]
     NotLeader,
     /// There is no such member.
     #[error("no node {0} in this cluster: list nodes with `shardloom nodes`")]
     UnknownNode(NodeId),
-    /// Too many nodes are assumed.
-    #[error("a plan can simulate at most {SUPPOSED_NODES_MAX} additional nodes")]
+    /// Too many nodes are simulated.
+    #[error("a plan can simulate at most {SIMULATED_NODES_MAX} additional nodes")]
     TooManyNodes,
-    /// There is not one weight for each shard.
+    /// The number of weights differs from the number of shards.
     #[error("the number of weights does not match the number of shards")]
     WrongWeights,
     /// The leader does not know the plan.
@@ -225,10 +220,11 @@ pub enum PlanRefusal {
          `shardloom plan` again"
     )]
     UnknownPlan(PlanId),
-    /// The plan contains assumptions.
+    /// The plan relies on assumptions.
     #[error("plan {0} cannot be executed because {1}")]
-    Supposes(PlanId, Supposed),
-    /// The map has changed since the plan was made, or a node cannot take on what the plan gives it.
+    Hypothetical(PlanId, PlanAssumption),
+    /// The map has changed since the plan was made, or a node cannot accept the shards that the plan assigns
+    /// to it.
     #[error(
         "the shard map or the status of a node has changed since plan {0} was created; run `shardloom plan` \
          again"

@@ -1,4 +1,4 @@
-//! The proposals under way: from the seals to the commit, shard by shard.
+//! Tracks each pending proposal from its seals to its commit, shard by shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,23 +8,23 @@ use crate::ids::{Epoch, NodeId, Replica, ShardId};
 
 use super::super::control::{Assignment, ShardControl};
 use super::super::messages::ShardEpoch;
-use super::super::quorum::{Seal, Source, choose_source, choose_survivor};
+use super::super::quorum::{RecoverySource, Seal, choose_source, choose_survivor};
 use super::super::rules::Rules;
 use super::super::timing::Time;
-use super::outbox::Outbox;
+use super::outbox::LeaderOutbox;
 
-/// One shard's way from proposal to commit.
+/// One shard's progress from proposal to commit.
 #[derive(Clone, Debug)]
 pub(super) struct Round {
     pub(super) epoch: Epoch,
-    /// When this leader first saw the proposal applied; none while it has only received seals.
+    /// When this leader first saw the proposal applied. `None` while it has only received seals.
     pub(super) since: Option<Time>,
     seals: SmallVec<[Seal; 3]>,
-    /// All live nodes have sealed, or the wait for them is over.
-    go: bool,
-    /// When the owner was last told its source.
-    asked: Option<Time>,
-    /// The owner, in its present boot, has recovered.
+    /// All live nodes have sealed, or the wait for them has timed out.
+    may_recover: bool,
+    /// When `Recover` was last sent to the owner.
+    recover_sent_at: Option<Time>,
+    /// The owner has recovered the shard in its current boot.
     pub(super) confirmed: bool,
     /// The commit is being written.
     pub(super) committing: bool,
@@ -36,8 +36,8 @@ impl Round {
             epoch,
             since: None,
             seals: SmallVec::new(),
-            go: false,
-            asked: None,
+            may_recover: false,
+            recover_sent_at: None,
             confirmed: false,
             committing: false,
         }
@@ -48,46 +48,45 @@ impl Round {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rounds {
     rounds: BTreeMap<ShardId, Round>,
-    /// Proposals that still wait for all live nodes: since when, and their shards.
-    gathering: BTreeMap<Epoch, (Time, Vec<ShardId>)>,
-    /// Confirmed shards whose old owner may still serve.
-    pub(super) lingering: BTreeSet<ShardId>,
+    /// Proposals that are still waiting for all live nodes to seal, with their start times and shards.
+    awaiting_seals: BTreeMap<Epoch, (Time, Vec<ShardId>)>,
+    /// Confirmed shards whose old owner may still be serving.
+    pub(super) awaiting_old_owner: BTreeSet<ShardId>,
 }
 
 impl Rounds {
-    /// The round of a shard.
-    pub(super) fn of(&self, shard: ShardId) -> Option<&Round> {
+    pub(super) fn get(&self, shard: ShardId) -> Option<&Round> {
         self.rounds.get(&shard)
     }
 
-    /// The round of a shard, if it is about this epoch.
-    pub(super) fn at(&mut self, at: ShardEpoch) -> Option<&mut Round> {
+    /// Returns the shard's round if it is for the given epoch.
+    pub(super) fn get_mut(&mut self, at: ShardEpoch) -> Option<&mut Round> {
         self.rounds.get_mut(&at.shard).filter(|round| round.epoch == at.epoch)
     }
 
-    /// Follows the applied control state.
-    pub(super) fn follow(&mut self, now: Time, control: &ShardControl, shard: ShardId) {
+    /// Updates a shard's round from the applied control state.
+    pub(super) fn handle_applied(&mut self, now: Time, control: &ShardControl, shard: ShardId) {
         let Some(Assignment { epoch, .. }) = control.pending(shard) else {
-            // A round above the committed epoch has received seals before the proposal was applied here.
+            // Keep a round above the committed epoch: its seals arrived before the proposal was applied here.
             if self.rounds.get(&shard).is_some_and(|round| round.epoch <= control.committed().epoch(shard)) {
                 self.rounds.remove(&shard);
             }
-            self.lingering.remove(&shard);
+            self.awaiting_old_owner.remove(&shard);
             return;
         };
         let round = self.rounds.entry(shard).or_insert_with(|| Round::new(*epoch));
         if round.epoch < *epoch {
             *round = Round::new(*epoch);
-            self.lingering.remove(&shard);
+            self.awaiting_old_owner.remove(&shard);
         }
         if round.epoch == *epoch && round.since.is_none() {
             round.since = Some(now);
-            self.gathering.entry(*epoch).or_insert((now, Vec::new())).1.push(shard);
+            self.awaiting_seals.entry(*epoch).or_insert((now, Vec::new())).1.push(shard);
         }
     }
 
-    /// Notes a seal; it may be of a proposal that is not applied here yet.
-    pub(super) fn sealed(&mut self, at: ShardEpoch, seal: Seal) {
+    /// Records a seal, possibly for a proposal that has not been applied here yet.
+    pub(super) fn record_seal(&mut self, at: ShardEpoch, seal: Seal) {
         let round = self.rounds.entry(at.shard).or_insert_with(|| Round::new(at.epoch));
         if round.epoch < at.epoch {
             *round = Round::new(at.epoch);
@@ -98,14 +97,14 @@ impl Rounds {
         }
     }
 
-    /// Ends the wait for seals where it is over; returns the shards that may continue.
-    pub(super) fn gathered(&mut self, is_over: impl Fn(Epoch, Time) -> bool) -> Vec<ShardId> {
-        let over = self.gathering.extract_if(.., |epoch, (since, _)| is_over(*epoch, *since));
+    /// Ends the wait for seals wherever `is_over` returns true. Returns the shards that may start recovery.
+    pub(super) fn take_recoverable(&mut self, is_over: impl Fn(Epoch, Time) -> bool) -> Vec<ShardId> {
+        let over = self.awaiting_seals.extract_if(.., |epoch, (since, _)| is_over(*epoch, *since));
         let mut shards = Vec::new();
         for (epoch, (_, list)) in over {
             for shard in list {
                 if let Some(round) = self.rounds.get_mut(&shard).filter(|round| round.epoch == epoch) {
-                    round.go = true;
+                    round.may_recover = true;
                     shards.push(shard);
                 }
             }
@@ -113,41 +112,45 @@ impl Rounds {
         shards
     }
 
-    /// Tells the new owner its source, if there are enough seals and it has not been told.
+    /// Sends the recovery source to the new owner, if there are enough seals and it has not been sent yet.
     pub(super) fn recover<R: Rules>(
         &mut self,
         rules: R,
         now: Time,
         control: &ShardControl,
         shard: ShardId,
-        out: &mut Outbox,
+        out: &mut LeaderOutbox,
     ) {
         let Some(pending) = control.pending(shard) else { return };
         let at = ShardEpoch { shard, epoch: pending.epoch };
-        let Some(round) = self.at(at).filter(|round| round.go && round.asked.is_none()) else { return };
+        let Some(round) =
+            self.get_mut(at).filter(|round| round.may_recover && round.recover_sent_at.is_none())
+        else {
+            return;
+        };
         let Some(owner) = pending.owner else { return };
         let committed: SmallVec<[Replica; 5]> = control.committed().replicas(shard).collect();
         let source = match (choose_source(rules, &committed, &round.seals, owner), control.survivors(shard)) {
-            // An operator has accepted that the other replicas are lost, and so the writes that only they
-            // have.
-            (Source::NotYet, Some(survivors)) => choose_survivor(&survivors, &round.seals),
+            // An operator has accepted the loss of the other replicas, and of any writes that only they have.
+            (RecoverySource::NotYet, Some(survivors)) => choose_survivor(&survivors, &round.seals),
             (source, _) => source,
         };
         let source = match source {
-            Source::NotYet => return,
-            Source::Nothing => None,
-            Source::Copy(replica) => Some(replica),
+            RecoverySource::NotYet => return,
+            RecoverySource::Empty => None,
+            RecoverySource::Copy(replica) => Some(replica),
         };
-        round.asked = Some(now);
+        round.recover_sent_at = Some(now);
         out.recover(owner, at, source);
     }
 
-    /// Repeats the request to owners that have not confirmed for long; returns their shards.
-    pub(super) fn forgotten(&mut self, is_stale: impl Fn(Time) -> bool) -> Vec<ShardId> {
+    /// Marks overdue `Recover` messages for resending if their owners have not confirmed. Returns the
+    /// affected shards.
+    pub(super) fn take_overdue(&mut self, is_stale: impl Fn(Time) -> bool) -> Vec<ShardId> {
         let mut shards = Vec::new();
         for (shard, round) in &mut self.rounds {
-            if !round.confirmed && round.asked.is_some_and(&is_stale) {
-                round.asked = None;
+            if !round.confirmed && round.recover_sent_at.is_some_and(&is_stale) {
+                round.recover_sent_at = None;
                 shards.push(*shard);
             }
         }
@@ -155,7 +158,7 @@ impl Rounds {
     }
 }
 
-/// The node that must stop serving a shard before it is committed to another one.
+/// Returns the node that must stop serving a shard before the shard is committed to another owner.
 pub(super) fn old_owner(control: &ShardControl, shard: ShardId) -> Option<NodeId> {
     control.committed().owner(shard)
 }

@@ -1,14 +1,14 @@
-//! Urgent changes and their reasons, until they are committed.
+//! Tracks urgent changes and their reasons until they are committed.
 
 use std::collections::BTreeMap;
 
 use crate::change::Change;
 use crate::ids::ShardId;
-use crate::plan::{Planned, Reason};
+use crate::plan::{PlannedChange, Reason};
 
 use super::super::control::ShardControl;
 
-/// The reason in metrics if an owner had no quorum, or had restarted, and another one took over.
+/// The reason used in metrics when another node takes over from an owner that had no quorum or had restarted.
 const STUCK: &str = "stuck";
 
 /// Urgent changes that are not committed yet.
@@ -18,20 +18,25 @@ pub(super) struct Takeovers {
 }
 
 impl Takeovers {
-    /// Notes the proposal for a shard, if it changes the owner; `planned` are the planner's changes.
-    pub(super) fn propose(&mut self, control: &ShardControl, change: &Change, planned: &[Planned]) {
+    /// Records a shard's proposal if it changes the owner. `planned` holds the planner's changes.
+    pub(super) fn record_proposal(
+        &mut self,
+        control: &ShardControl,
+        change: &Change,
+        planned: &[PlannedChange],
+    ) {
         let old = control.committed().owner(change.shard);
         if old.is_none() || old == Some(change.owner) {
             self.pending.remove(&change.shard);
             return;
         }
-        let place = planned.binary_search_by_key(&change.shard, |planned| planned.change.shard);
-        let reason = place.map_or(STUCK, |place| Reason::name(planned[place].reason));
+        let index = planned.binary_search_by_key(&change.shard, |planned| planned.change.shard);
+        let reason = index.map_or(STUCK, |index| Reason::name(planned[index].reason));
         self.pending.insert(change.shard, (change.clone(), reason));
     }
 
-    /// Follows the applied control state. Returns the reason once the change is committed.
-    pub(super) fn follow(&mut self, control: &ShardControl, shard: ShardId) -> Option<&'static str> {
+    /// Updates a shard from the applied control state. Returns the reason once its change is committed.
+    pub(super) fn handle_applied(&mut self, control: &ShardControl, shard: ShardId) -> Option<&'static str> {
         let (change, reason) = self.pending.get(&shard)?;
         if control.committed().epoch(shard) == change.base {
             return None;

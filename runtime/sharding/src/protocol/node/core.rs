@@ -1,8 +1,8 @@
-//! The node core: passes each event to the shards that it affects, and collects their effects.
+//! The node core. It dispatches each event to the affected shards and collects their effects.
 
+mod disk_space;
 mod laggards;
-mod leasing;
-mod room;
+mod renewal;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,28 +11,28 @@ use std::time::Duration;
 use crate::ids::{Boot, Epoch, NodeId, Position, Replica, ShardId, Term};
 
 use super::super::control::ShardControl;
-use super::super::effect::{Context, ShardEffect};
-use super::super::lease::{Grant, NodeLease};
+use super::super::effect::{ShardEffect, StepContext};
+use super::super::lease::{LeaseGrant, NodeLease};
 use super::super::log::LogIndex;
-use super::super::messages::{FromLeader, PeerMessage, ShardEpoch, Space, ToLeader};
-use super::super::owner::Stage;
+use super::super::messages::{DiskState, FromLeader, PeerMessage, ShardEpoch, ToLeader};
+use super::super::owner::OwnerStage;
 use super::super::record::{StoredShard, StoredState, WriteSeq};
 use super::super::rules::{AllRules, Rule, Rules};
 use super::super::shard::ShardCore;
 use super::super::timing::{Time, Timing};
+use super::faults::FaultReports;
 use super::holds::Holds;
-use super::outbox::{Outbox, send, send_confirms, split};
+use super::outbox::{NodeOutbox, send, send_confirms, split};
 use super::seals::SealReports;
 use super::stall::StallDetector;
-use super::troubles::Troubles;
-use super::{Changed, NodeCommand, NodeEvent};
+use super::{ChangedShards, NodeCommand, NodeEvent};
 
-/// Which writes are under way.
+/// The write-ahead log writes that are in flight.
 #[derive(Clone, Debug, Default)]
-struct Writes {
+struct WriteQueue {
     last: WriteSeq,
     durable: WriteSeq,
-    /// The shards to look at when a write is durable, in the order of the writes.
+    /// The shards to notify when each write becomes durable, in write order.
     queue: VecDeque<(WriteSeq, ShardId)>,
 }
 
@@ -45,36 +45,37 @@ pub struct NodeCore<R: Rules = AllRules> {
     rules: R,
     shards: Vec<ShardCore>,
     lease: NodeLease,
-    renewed: Option<Time>,
+    last_renewal: Option<Time>,
     leader: Option<(NodeId, Term)>,
-    /// The newest proposal whose changes the shards have followed.
-    followed: Epoch,
-    writes: Writes,
+    /// The newest proposal whose changes have been applied to the shards.
+    applied_proposal: Epoch,
+    writes: WriteQueue,
     stalls: StallDetector,
-    outbox: Outbox,
-    reports: Reports,
+    outbox: NodeOutbox,
+    reports: PendingReports,
 }
 
-/// What the node core remembers between steps, to report it or to continue with it.
+/// State that the node core keeps between steps: reports to send, and work to continue.
 #[derive(Clone, Debug, Default)]
-struct Reports {
+struct PendingReports {
     seals: SealReports,
     holds: Holds,
-    troubles: Troubles,
-    /// Shards whose barrier has its quorum and whose commit is not applied, and when the leader was told.
+    faults: FaultReports,
+    /// Shards whose barrier has a quorum but whose commit has not been applied, and when `Confirm` was last
+    /// sent.
     confirms: BTreeMap<ShardId, Option<Time>>,
-    /// Owned shards that wait for an answer.
+    /// Owned shards that are waiting for a reply.
     busy: BTreeSet<ShardId>,
-    /// The process is about to end.
+    /// The process is shutting down.
     leaving: bool,
-    /// Whether the disk has space; none before it was full in this boot, since nodes are assumed to have
-    /// space.
-    space: Option<Space>,
+    /// The disk space status. `None` until the disk has been full in this boot, because nodes are assumed to
+    /// have space.
+    space: Option<DiskState>,
 }
 
 impl NodeCore {
-    /// A node that has just started, with what its disk holds. Its first event is to be
-    /// `Applied { changed: All, .. }`.
+    /// Creates the core of a node that has just started, from the shards stored on its disk. The first event
+    /// must be `Applied { changed: All, .. }`.
     pub fn new(
         me: Replica,
         boot: Boot,
@@ -87,7 +88,7 @@ impl NodeCore {
 }
 
 impl<R: Rules> NodeCore<R> {
-    /// A node that keeps to these rules only.
+    /// Creates a core that enforces only `rules`.
     pub fn with_rules(
         rules: R,
         me: Replica,
@@ -101,7 +102,7 @@ impl<R: Rules> NodeCore<R> {
             seal: Epoch(0),
             log: LogIndex::default(),
             applied: Position(0),
-            state: StoredState::Sound,
+            state: StoredState::Intact,
         };
         let mut shards: Vec<ShardCore> =
             (0..shard_count).map(|shard| ShardCore::restore(empty(shard))).collect();
@@ -117,18 +118,18 @@ impl<R: Rules> NodeCore<R> {
             rules,
             shards,
             lease: NodeLease::new(boot, &timing),
-            renewed: None,
+            last_renewal: None,
             leader: None,
-            followed: Epoch(0),
-            writes: Writes::default(),
+            applied_proposal: Epoch(0),
+            writes: WriteQueue::default(),
             stalls: StallDetector::default(),
-            outbox: Outbox::default(),
-            reports: Reports::default(),
+            outbox: NodeOutbox::default(),
+            reports: PendingReports::default(),
         }
     }
 
-    /// Takes one event and says what is to be done. `control` is the applied control state, at the event or
-    /// later.
+    /// Handles one event and appends the resulting commands. `control` is the applied control state at the
+    /// time of the event or later.
     pub fn step(
         &mut self,
         now: Time,
@@ -138,79 +139,83 @@ impl<R: Rules> NodeCore<R> {
     ) {
         match event {
             NodeEvent::Applied { changed, newest_proposal } => {
-                self.follow(now, control, changed, newest_proposal)
+                self.handle_applied(now, control, changed, newest_proposal)
             }
-            NodeEvent::Leader(leader) => self.meet(now, control, leader, commands),
-            NodeEvent::Message { from, message } => self.hear(now, control, from, message),
-            NodeEvent::Durable { upto } => self.settle(now, control, upto),
+            NodeEvent::Leader(leader) => self.handle_leader_change(now, control, leader, commands),
+            NodeEvent::Message { from, message } => self.handle_message(now, control, from, message),
+            NodeEvent::Durable { upto } => self.handle_durable(now, control, upto),
             NodeEvent::Batches { batches } => {
                 let mut by_shard: BTreeMap<ShardEpoch, Vec<Arc<[u8]>>> = BTreeMap::new();
                 for (shard, batch) in batches {
                     by_shard.entry(shard).or_default().push(batch);
                 }
                 for (ShardEpoch { shard, epoch }, batches) in by_shard {
-                    self.shard(now, shard, |core, cx, out| core.batches(cx, epoch, batches, out));
+                    self.step_shard(now, shard, |core, cx, out| core.append_batches(cx, epoch, batches, out));
                 }
             }
             NodeEvent::Drained { shards } => {
-                let held = self.reports.holds.drained(&shards);
-                self.say_held(held, commands);
+                let held = self.reports.holds.handle_drained(&shards);
+                self.report_held(held, commands);
             }
             NodeEvent::SnapshotArrived { from, shard, base, snapshot } => {
                 let from = (from, shard.epoch);
-                self.shard(now, shard.shard, |core, cx, out| core.install(cx, from, base, snapshot, out));
+                self.step_shard(now, shard.shard, |core, cx, out| {
+                    core.install(cx, from, base, snapshot, out)
+                });
             }
             NodeEvent::SnapshotSent { to, shard, transfer } => {
-                self.shard(now, shard.shard, |core, cx, _| core.snapshot_sent(cx, to, shard.epoch, transfer));
+                self.step_shard(now, shard.shard, |core, cx, _| {
+                    core.snapshot_sent(cx, to, shard.epoch, transfer)
+                });
             }
-            NodeEvent::Compact { shard, upto, beyond } => {
-                self.shard(now, shard, |core, _, out| core.compact(upto, beyond, out))
+            NodeEvent::Compact { shard, upto, retention } => {
+                self.step_shard(now, shard, |core, _, out| core.compact(upto, retention, out))
             }
             NodeEvent::Leave => {
                 self.reports.leaving = true;
                 self.renew(now, commands);
             }
-            NodeEvent::Space(space) => self.note_space(now, space, commands),
-            NodeEvent::Forgo { shards } => self.forgo(now, control, &shards),
-            NodeEvent::StoodStill { span } => self.stood_still(now, span, commands),
+            NodeEvent::Space(space) => self.update_space(now, space, commands),
+            NodeEvent::Abandon { shards } => self.abandon(now, control, &shards),
+            NodeEvent::MachinePaused { span } => self.handle_pause(now, span, commands),
             NodeEvent::Tick => self.tick(now, commands),
         }
         self.flush(now, control, commands);
     }
 
-    /// Whether a reply of a call under this epoch may be sent (rule 18): the lease is live, and the epoch is
-    /// served and not sealed.
+    /// Whether the reply to a call from this epoch may be sent (rule 18). The lease must be valid, and the
+    /// shard must be unsealed and served in that epoch.
     pub fn may_reply(&self, now: Time, shard: ShardEpoch) -> bool {
         let live = self.lease.is_live(now) || !self.rules.holds(Rule::ReplyWithLease);
         live && self.serving(shard.shard) == Some(shard.epoch)
     }
 
-    /// The epoch under which the shard is served here, without regard to the lease.
+    /// Returns the epoch in which this node serves the shard, ignoring the lease.
     pub fn serving(&self, shard: ShardId) -> Option<Epoch> {
         self.shards.get(shard.index()).and_then(|core| core.serving(self.rules))
     }
 
-    /// One shard, for inspection.
+    /// Returns a shard's core, for inspection.
     pub fn shard_core(&self, shard: ShardId) -> Option<&ShardCore> {
         self.shards.get(shard.index())
     }
 
-    /// Until when the node may serve.
+    /// Returns the expiry time of the node's lease.
     pub fn lease_until(&self) -> Time {
         self.lease.until()
     }
 
-    fn context(&self, now: Time) -> Context<R> {
+    fn context(&self, now: Time) -> StepContext<R> {
         let seq = WriteSeq(self.writes.last.0 + 1);
-        Context { me: self.me, rules: self.rules, now, seq, timing: self.timing }
+        StepContext { me: self.me, rules: self.rules, now, seq, timing: self.timing }
     }
 
-    /// Lets one shard take a step, and collects its effects.
-    fn shard<T: Default>(
+    /// Runs `step` on one shard and collects its effects.
+    fn step_shard<T: Default>(
         &mut self,
         now: Time,
         shard: ShardId,
-        step: impl FnOnce(&mut ShardCore, &Context<R>, &mut Vec<ShardEffect>) -> T,
+        step: impl FnOnce(&mut ShardCore, &StepContext<R>, &mut Vec<ShardEffect>) -> T,
     ) -> T {
         let cx = self.context(now);
         let Some(core) = self.shards.get_mut(shard.index()) else { return T::default() };
@@ -228,42 +233,42 @@ impl<R: Rules> NodeCore<R> {
                 {
                     self.writes.queue.push_back((cx.seq, shard));
                 }
-                ShardEffect::Sealed(_) => self.reports.seals.tell(shard),
+                ShardEffect::Sealed(_) => self.reports.seals.schedule(shard),
                 ShardEffect::NotServing(_) => self.reports.holds.end(shard),
                 _ => {}
             }
-            self.outbox.take(shard, effect);
+            self.outbox.add_effect(shard, effect);
         }
         result
     }
 
-    fn follow(&mut self, now: Time, control: &ShardControl, changed: Changed, newest: Epoch) {
+    fn handle_applied(&mut self, now: Time, control: &ShardControl, changed: ChangedShards, newest: Epoch) {
         let all = 0..self.shards.len() as u32;
         let changed: Vec<ShardId> = match changed {
-            Changed::All => all.map(ShardId).collect(),
-            Changed::Shards(shards) => shards,
+            ChangedShards::All => all.map(ShardId).collect(),
+            ChangedShards::Shards(shards) => shards,
         };
         let me = self.me.node;
         for id in changed {
             let row = control.row(id);
-            let lost = self.shard(now, id, |core, cx, out| {
-                core.follow(cx, &row, out);
-                core.lost(&row, me).is_some()
+            let lost = self.step_shard(now, id, |core, cx, out| {
+                core.handle_applied(cx, &row, out);
+                core.lost_epoch(&row, me).is_some()
             });
-            self.reports.troubles.note(id, lost);
+            self.reports.faults.set_lost(id, lost);
         }
-        self.followed = self.followed.max(newest);
-        self.stalls.applied(self.followed);
-        // A write of this step has the next number. Seals of earlier steps may still be under way.
-        let behind = self.writes.queue.back().map_or(self.writes.durable, |(seq, _)| *seq);
-        self.reports.seals.queued(behind, self.followed);
-        self.reports.seals.settle(self.writes.durable);
-        if self.lease.applied(self.followed) {
+        self.applied_proposal = self.applied_proposal.max(newest);
+        self.stalls.applied(self.applied_proposal);
+        // This step's write gets the next sequence number. Seals from earlier steps may still be in flight.
+        let last_queued = self.writes.queue.back().map_or(self.writes.durable, |(seq, _)| *seq);
+        self.reports.seals.record_queued(last_queued, self.applied_proposal);
+        self.reports.seals.handle_durable(self.writes.durable);
+        if self.lease.handle_applied(self.applied_proposal) {
             self.outbox.push(NodeCommand::LeaseUntil(self.lease.until()));
         }
     }
 
-    fn meet(
+    fn handle_leader_change(
         &mut self,
         now: Time,
         control: &ShardControl,
@@ -277,75 +282,79 @@ impl<R: Rules> NodeCore<R> {
         if leader.is_none() {
             return;
         }
-        let sealed = control.pendings().filter(|(shard, pending)| {
+        let sealed = control.pending_proposals().filter(|(shard, pending)| {
             self.shards.get(shard.index()).is_some_and(|core| core.replica().is_sealed_at(pending.epoch))
         });
-        self.reports.seals.tell_all(sealed.map(|(shard, _)| shard));
-        self.reports.troubles.tell_all();
-        self.reports.confirms.values_mut().for_each(|told| *told = None);
-        self.lease.meet(now);
+        self.reports.seals.leader_changed(sealed.map(|(shard, _)| shard));
+        self.reports.faults.leader_changed();
+        self.reports.confirms.values_mut().for_each(|sent_at| *sent_at = None);
+        self.lease.leader_changed(now);
         self.stalls.leader_changed();
         self.renew(now, commands);
     }
 
-    fn hear(&mut self, now: Time, control: &ShardControl, from: NodeId, message: PeerMessage) {
+    fn handle_message(&mut self, now: Time, control: &ShardControl, from: NodeId, message: PeerMessage) {
         match message {
             PeerMessage::ToLeader(_) => {}
-            PeerMessage::FromLeader(message) => self.hear_leader(now, control, message),
+            PeerMessage::FromLeader(message) => self.handle_leader_message(now, control, message),
             PeerMessage::Append(appends) => {
                 for append in appends {
                     let shard = append.shard.shard;
-                    self.shard(now, shard, |core, cx, out| core.append(cx, from, append, out));
+                    self.step_shard(now, shard, |core, cx, out| core.append(cx, from, append, out));
                 }
             }
-            PeerMessage::Appended { disk, answers } => {
-                self.reports.troubles.answered(from, now);
+            PeerMessage::Appended { disk, replies } => {
+                self.reports.faults.record_reply(from, now);
                 let from = Replica { node: from, disk };
-                for answer in answers {
-                    let shard = answer.shard.shard;
-                    self.shard(now, shard, |core, cx, out| core.answered(cx, from, answer, out));
+                for reply in replies {
+                    let shard = reply.shard.shard;
+                    self.step_shard(now, shard, |core, cx, out| {
+                        core.handle_append_reply(cx, from, reply, out)
+                    });
                 }
             }
             PeerMessage::Fetch(fetches) => {
                 for fetch in fetches {
-                    self.shard(now, fetch.shard.shard, |core, cx, out| core.give(cx, from, &fetch, out));
+                    self.step_shard(now, fetch.shard.shard, |core, cx, out| {
+                        core.handle_fetch(cx, from, &fetch, out)
+                    });
                 }
             }
             PeerMessage::Fetched(parts) => {
-                self.reports.troubles.answered(from, now);
+                self.reports.faults.record_reply(from, now);
                 for part in parts {
                     let row = control.row(part.shard.shard);
-                    self.shard(now, part.shard.shard, |core, cx, out| {
-                        core.fetched(cx, from, part, &row, out)
+                    self.step_shard(now, part.shard.shard, |core, cx, out| {
+                        core.handle_fetched(cx, from, part, &row, out)
                     });
                 }
             }
         }
     }
 
-    fn hear_leader(&mut self, now: Time, control: &ShardControl, message: FromLeader) {
+    fn handle_leader_message(&mut self, now: Time, control: &ShardControl, message: FromLeader) {
         match message {
             FromLeader::Grant { boot, number, proposal } => {
-                self.granted(now, Grant { boot, number, proposal, lease: None });
+                self.handle_grant(now, LeaseGrant { boot, number, proposal, lease: None });
             }
-            FromLeader::GrantFor { boot, number, proposal, lease_ms } => {
+            FromLeader::GrantWithLength { boot, number, proposal, lease_ms } => {
                 let lease = Some(Duration::from_millis(lease_ms.into()));
-                self.granted(now, Grant { boot, number, proposal, lease });
+                self.handle_grant(now, LeaseGrant { boot, number, proposal, lease });
             }
-            FromLeader::SealAnswer { term, boot, number, verdict: _ } => {
+            FromLeader::SealReply { term, boot, number, verdict: _ } => {
                 if boot == self.boot && self.leader.is_some_and(|(_, current)| current == term) {
-                    self.reports.seals.answered(number);
+                    self.reports.seals.handle_reply(number);
                 }
             }
             FromLeader::Recover { shards } => {
                 for (ShardEpoch { shard, epoch }, source) in shards {
                     let row = control.row(shard);
-                    self.shard(now, shard, |core, cx, out| core.recover(cx, epoch, source, &row, out));
+                    self.step_shard(now, shard, |core, cx, out| core.recover(cx, epoch, source, &row, out));
                 }
             }
             FromLeader::Learn { shards } => {
                 for (ShardEpoch { shard, epoch }, learners) in shards {
-                    self.shard(now, shard, |core, cx, out| core.learn(cx, epoch, learners, out));
+                    self.step_shard(now, shard, |core, cx, out| core.learn(cx, epoch, learners, out));
                 }
             }
             FromLeader::Hold { shards } => {
@@ -363,39 +372,39 @@ impl<R: Rules> NodeCore<R> {
         }
     }
 
-    fn settle(&mut self, now: Time, control: &ShardControl, upto: WriteSeq) {
+    fn handle_durable(&mut self, now: Time, control: &ShardControl, upto: WriteSeq) {
         if upto > self.writes.durable {
             self.writes.durable = upto;
             self.stalls.write_completed(now, upto < self.writes.last);
         }
         while let Some((_, shard)) = self.writes.queue.pop_front_if(|(seq, _)| *seq <= upto) {
-            let due = self.shard(now, shard, |core, cx, out| core.settle(cx, upto, out));
+            let due = self.step_shard(now, shard, |core, cx, out| core.handle_durable(cx, upto, out));
             if let Some((epoch, source)) = due {
                 let row = control.row(shard);
-                self.shard(now, shard, |core, cx, out| core.recover(cx, epoch, source, &row, out));
+                self.step_shard(now, shard, |core, cx, out| core.recover(cx, epoch, source, &row, out));
             }
         }
-        self.reports.seals.settle(self.writes.durable);
+        self.reports.seals.handle_durable(self.writes.durable);
     }
 
     fn tick(&mut self, now: Time, commands: &mut Vec<NodeCommand>) {
         self.renew_if_due(now, commands);
         let busy: Vec<ShardId> = self.reports.busy.iter().copied().collect();
         for shard in busy {
-            self.shard(now, shard, |core, cx, out| core.tick(cx, out));
+            self.step_shard(now, shard, |core, cx, out| core.tick(cx, out));
         }
         self.reports.seals.tick(now, &self.timing);
-        for told in self.reports.confirms.values_mut() {
-            *told = told.filter(|told| now.since(*told) < self.timing.resend);
+        for sent_at in self.reports.confirms.values_mut() {
+            *sent_at = sent_at.filter(|sent_at| now.since(*sent_at) < self.timing.resend);
         }
-        let (held, over) = self.reports.holds.tick(now, &self.timing);
-        self.say_held(held, commands);
-        if !over.is_empty() {
-            self.outbox.push(NodeCommand::Resume { shards: over });
+        let (held, expired) = self.reports.holds.tick(now, &self.timing);
+        self.report_held(held, commands);
+        if !expired.is_empty() {
+            self.outbox.push(NodeCommand::Resume { shards: expired });
         }
     }
 
-    fn say_held(&mut self, held: Vec<ShardEpoch>, commands: &mut Vec<NodeCommand>) {
+    fn report_held(&mut self, held: Vec<ShardEpoch>, commands: &mut Vec<NodeCommand>) {
         let Some((leader, _)) = self.leader else { return };
         split(held, |shards| send(commands, leader, PeerMessage::ToLeader(ToLeader::Held { shards })));
     }
@@ -411,31 +420,31 @@ impl<R: Rules> NodeCore<R> {
             self.stalls.write_queued(now);
         }
         if let Some(leader) = leader {
-            self.say_seals(now, control, leader, commands);
-            self.say_confirms(now, leader, commands);
-            self.say_troubles(now, control, leader, commands);
+            self.report_seals(now, control, leader, commands);
+            self.report_confirms(now, leader, commands);
+            self.report_faults(now, control, leader, commands);
         }
     }
 
-    fn say_seals(
+    fn report_seals(
         &mut self,
         now: Time,
         control: &ShardControl,
         leader: NodeId,
         commands: &mut Vec<NodeCommand>,
     ) {
-        while let Some((number, through, shards)) = self.reports.seals.next(now) {
+        while let Some((number, through, shards)) = self.reports.seals.next_report(now) {
             let tails = shards.into_iter().filter_map(|shard| {
                 let epoch = control.pending(shard)?.epoch;
                 let replica = self.shards.get(shard.index())?.replica();
-                let mut of = control.committed().replicas(shard);
+                let mut committed = control.committed().replicas(shard);
                 let counts = match self.rules.holds(Rule::TailsOfSameDisk) {
-                    true => of.any(|of| of == self.me),
-                    false => of.any(|of| of.node == self.me.node),
+                    true => committed.any(|committed| committed == self.me),
+                    false => committed.any(|committed| committed.node == self.me.node),
                 };
                 let counts = counts || !self.rules.holds(Rule::TailsOfCommitted);
-                let knows = || replica.knows_tail() || control.survivors(shard).is_some();
-                let counts = counts && replica.is_sealed_at(epoch) && knows();
+                let has_tail = || replica.knows_tail() || control.survivors(shard).is_some();
+                let counts = counts && replica.is_sealed_at(epoch) && has_tail();
                 counts.then(|| (ShardEpoch { shard, epoch }, replica.sealed_tail(self.rules)))
             });
             let (boot, disk) = (self.boot, self.me.disk);
@@ -444,14 +453,16 @@ impl<R: Rules> NodeCore<R> {
         }
     }
 
-    fn say_confirms(&mut self, now: Time, leader: NodeId, commands: &mut Vec<NodeCommand>) {
+    fn report_confirms(&mut self, now: Time, leader: NodeId, commands: &mut Vec<NodeCommand>) {
         let shards = &self.shards;
         let mut due = Vec::new();
-        self.reports.confirms.retain(|shard, told| {
+        self.reports.confirms.retain(|shard, sent_at| {
             let owner = shards.get(shard.index()).and_then(|core| core.owner());
-            let Some(owner) = owner.filter(|owner| owner.stage() == Stage::Confirmed) else { return false };
-            if told.is_none() {
-                *told = Some(now);
+            let Some(owner) = owner.filter(|owner| owner.stage() == OwnerStage::Confirmed) else {
+                return false;
+            };
+            if sent_at.is_none() {
+                *sent_at = Some(now);
                 due.push(ShardEpoch { shard: *shard, epoch: owner.epoch() });
             }
             true
@@ -459,37 +470,37 @@ impl<R: Rules> NodeCore<R> {
         send_confirms(leader, self.boot, due, commands);
     }
 
-    fn say_troubles(
+    fn report_faults(
         &mut self,
         now: Time,
         control: &ShardControl,
         leader: NodeId,
         commands: &mut Vec<NodeCommand>,
     ) {
-        if !self.reports.troubles.is_due(now, &self.timing) {
+        if !self.reports.faults.take_due(now, &self.timing) {
             return;
         }
-        let lost = self.reports.troubles.lost().filter_map(|shard| {
-            let epoch = self.shards.get(shard.index())?.lost(&control.row(shard), self.me.node)?;
+        let lost = self.reports.faults.lost().filter_map(|shard| {
+            let epoch = self.shards.get(shard.index())?.lost_epoch(&control.row(shard), self.me.node)?;
             Some(ShardEpoch { shard, epoch })
         });
-        // A node without the state of a shard cannot own it, also after a restart: another one should.
-        let lacks = |at: &ShardEpoch| !self.shards[at.shard.index()].replica().has_state(self.rules);
-        let (lacking, lost): (Vec<ShardEpoch>, Vec<ShardEpoch>) = lost.partition(lacks);
+        // A node that lacks a shard's state cannot own it, even after a restart, so another node should.
+        let lacks_state = |at: &ShardEpoch| !self.shards[at.shard.index()].replica().has_state(self.rules);
+        let (lacking, lost): (Vec<ShardEpoch>, Vec<ShardEpoch>) = lost.partition(lacks_state);
         let stuck = self.reports.busy.iter().filter_map(|shard| {
             let owner = self.shards.get(shard.index())?.owner()?;
-            let stuck = self.reports.troubles.is_stuck(owner, now, &self.timing);
+            let stuck = self.reports.faults.is_stuck(owner, now, &self.timing);
             stuck.then_some(ShardEpoch { shard: *shard, epoch: owner.epoch() })
         });
         let stuck: Vec<ShardEpoch> = lacking.into_iter().chain(stuck).collect();
         let boot = self.boot;
         split(lost, |lost| {
-            let trouble = ToLeader::Trouble { boot, lost, stuck: Vec::new() };
-            send(commands, leader, PeerMessage::ToLeader(trouble));
+            let report = ToLeader::CannotServe { boot, lost, stuck: Vec::new() };
+            send(commands, leader, PeerMessage::ToLeader(report));
         });
         split(stuck, |stuck| {
-            let trouble = ToLeader::Trouble { boot, lost: Vec::new(), stuck };
-            send(commands, leader, PeerMessage::ToLeader(trouble));
+            let report = ToLeader::CannotServe { boot, lost: Vec::new(), stuck };
+            send(commands, leader, PeerMessage::ToLeader(report));
         });
     }
 }

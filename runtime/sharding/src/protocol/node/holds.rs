@@ -1,5 +1,5 @@
-//! Shards that start no new calls, because the leader is about to move them (rule 22). This avoids retries;
-//! safety does not depend on it.
+//! Tracks the shards that start no new calls because the leader is about to move them (rule 22). Holds avoid
+//! retries. Safety does not depend on them.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use super::super::timing::{Time, Timing};
 struct Hold {
     epoch: Epoch,
     since: Time,
-    /// The leader has been told that no call is running, or that the wait is over.
-    told: bool,
+    /// The leader has been notified that no call is running, or that the wait has timed out.
+    reported: bool,
 }
 
 /// The holds of one node.
@@ -23,39 +23,38 @@ pub(super) struct Holds {
 }
 
 impl Holds {
-    /// Begins to hold a shard that is served under this epoch. Returns whether it was not held before.
+    /// Starts holding a shard that is served in the given epoch. Returns true if it was not already held.
     pub(super) fn hold(&mut self, shard: ShardEpoch, now: Time) -> bool {
-        self.holds.insert(shard.shard, Hold { epoch: shard.epoch, since: now, told: false }).is_none()
+        self.holds.insert(shard.shard, Hold { epoch: shard.epoch, since: now, reported: false }).is_none()
     }
 
-    /// The shard is no longer served, so nothing is left to hold.
+    /// Removes the hold of a shard that is no longer served.
     pub(super) fn end(&mut self, shard: ShardId) {
         self.holds.remove(&shard);
     }
 
-    /// No call of these shards is running. Returns those that the leader must be told about.
-    pub(super) fn drained(&mut self, shards: &[ShardId]) -> Vec<ShardEpoch> {
+    /// Records that these shards have no running calls. Returns the ones to report to the leader.
+    pub(super) fn handle_drained(&mut self, shards: &[ShardId]) -> Vec<ShardEpoch> {
         let mut held = Vec::new();
         for shard in shards {
-            if let Some(hold) = self.holds.get_mut(shard).filter(|hold| !hold.told) {
-                hold.told = true;
+            if let Some(hold) = self.holds.get_mut(shard).filter(|hold| !hold.reported) {
+                hold.reported = true;
                 held.push(ShardEpoch { shard: *shard, epoch: hold.epoch });
             }
         }
         held
     }
 
-    /// Returns the shards for which the wait is over, and those that continue because no proposal has
-    /// followed.
+    /// Returns the shards whose wait has timed out, and the shards that resume because no proposal followed.
     pub(super) fn tick(&mut self, now: Time, timing: &Timing) -> (Vec<ShardEpoch>, Vec<ShardId>) {
         let mut held = Vec::new();
-        for (shard, hold) in self.holds.iter_mut().filter(|(_, hold)| !hold.told) {
+        for (shard, hold) in self.holds.iter_mut().filter(|(_, hold)| !hold.reported) {
             if now.since(hold.since) >= timing.hold {
-                hold.told = true;
+                hold.reported = true;
                 held.push(ShardEpoch { shard: *shard, epoch: hold.epoch });
             }
         }
-        let over = self.holds.extract_if(.., |_, hold| now.since(hold.since) >= timing.hold_max);
-        (held, over.map(|(shard, _)| shard).collect())
+        let expired = self.holds.extract_if(.., |_, hold| now.since(hold.since) >= timing.hold_max);
+        (held, expired.map(|(shard, _)| shard).collect())
     }
 }

@@ -1,18 +1,17 @@
-//! What an owner reports about replicas that are behind.
+//! An owner's report on lagging replicas.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{NodeId, ShardId};
 
-/// A node whose replicas of some shards are behind.
+/// A node whose replicas of some shards are lagging.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Laggard {
-    /// The node.
+pub struct LaggingNode {
     pub node: NodeId,
-    /// How many shards.
+    /// The number of lagging shards.
     pub shards: u32,
-    /// Some of them.
-    pub named: Vec<ShardId>,
-    /// The most entries that one of its logs lacks, as far as it has reported.
-    pub entries_most: u64,
+    /// A sample of those shards.
+    pub sample: Vec<ShardId>,
+    /// The largest number of entries that one of the node's logs lacks, going by its acknowledgements.
+    pub lag_entries_max: u64,
 }

@@ -1,4 +1,4 @@
-//! Combines the effects of many shards in one step into one write and few messages.
+//! Batches the effects of many shards in one step into one write and a few messages.
 
 use std::collections::BTreeMap;
 
@@ -11,34 +11,34 @@ use super::super::messages::{
 use super::super::record::{Record, WriteSeq};
 use super::{AppendRange, FetchedRange, NodeCommand};
 
-/// What one step has collected so far; empty between steps.
+/// The effects collected during the current step. Empty between steps.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outbox {
+pub(super) struct NodeOutbox {
     seals: BTreeMap<Epoch, Vec<ShardId>>,
     records: Vec<Record>,
     local: Vec<NodeCommand>,
     appends: BTreeMap<NodeId, Vec<AppendRange>>,
-    answers: BTreeMap<NodeId, Vec<Appended>>,
+    append_replies: BTreeMap<NodeId, Vec<Appended>>,
     fetches: BTreeMap<NodeId, Vec<Fetch>>,
-    gives: BTreeMap<NodeId, Vec<FetchedRange>>,
+    fetch_replies: BTreeMap<NodeId, Vec<FetchedRange>>,
     snapshots: Vec<NodeCommand>,
     confirms: Vec<ShardEpoch>,
-    learnt: Vec<ShardEpoch>,
-    learning: Vec<(ShardEpoch, LearnProgress)>,
+    caught_up: Vec<ShardEpoch>,
+    catching_up: Vec<(ShardEpoch, LearnProgress)>,
 }
 
-impl Outbox {
-    /// Takes an effect. The node core handles those that it must remember itself.
-    pub(super) fn take(&mut self, id: ShardId, effect: ShardEffect) {
+impl NodeOutbox {
+    /// Adds an effect. Effects that must be remembered across steps are handled by the node core.
+    pub(super) fn add_effect(&mut self, id: ShardId, effect: ShardEffect) {
         let at = |epoch| ShardEpoch { shard: id, epoch };
         match effect {
             ShardEffect::Seal(epoch) => self.seals.entry(epoch).or_default().push(id),
             ShardEffect::Write(record) => self.records.push(record),
             ShardEffect::Sealed(_) => {}
             ShardEffect::Append(to, range) => self.appends.entry(to).or_default().push(range),
-            ShardEffect::Answer(to, answer) => self.answers.entry(to).or_default().push(answer),
+            ShardEffect::AppendReply(to, reply) => self.append_replies.entry(to).or_default().push(reply),
             ShardEffect::Fetch(to, fetch) => self.fetches.entry(to).or_default().push(fetch),
-            ShardEffect::Give(to, range) => self.gives.entry(to).or_default().push(range),
+            ShardEffect::FetchReply(to, range) => self.fetch_replies.entry(to).or_default().push(range),
             ShardEffect::SendSnapshot(to, epoch) => {
                 self.snapshots.push(NodeCommand::SendSnapshot { to, shard: at(epoch) });
             }
@@ -49,28 +49,28 @@ impl Outbox {
             ShardEffect::Sequenced(epoch, position) => {
                 self.local.push(NodeCommand::Sequenced { shard: at(epoch), position });
             }
-            ShardEffect::Refused(epoch) => self.local.push(NodeCommand::Refused { shard: at(epoch) }),
+            ShardEffect::Rejected(epoch) => self.local.push(NodeCommand::Rejected { shard: at(epoch) }),
             ShardEffect::Committed(epoch, position) => {
                 self.local.push(NodeCommand::Committed { shard: at(epoch), position });
             }
             ShardEffect::Apply(upto) => self.local.push(NodeCommand::Apply { shard: id, upto }),
-            ShardEffect::Learnt(epoch) => self.learnt.push(at(epoch)),
-            ShardEffect::Learning(epoch, progress) => self.learning.push((at(epoch), progress)),
+            ShardEffect::CaughtUp(epoch) => self.caught_up.push(at(epoch)),
+            ShardEffect::CatchingUp(epoch, progress) => self.catching_up.push((at(epoch), progress)),
         }
     }
 
-    /// Takes a command that no shard asked for.
+    /// Adds a command that does not come from a shard.
     pub(super) fn push(&mut self, command: NodeCommand) {
         self.local.push(command);
     }
 
-    /// The shards whose barrier has reached a write quorum in this step.
+    /// Takes the shards whose barrier reached a write quorum in this step.
     pub(super) fn take_confirms(&mut self) -> Vec<ShardEpoch> {
         std::mem::take(&mut self.confirms)
     }
 
-    /// Returns everything as commands: first the news for this node, then the write, then the messages. Says
-    /// whether there was a write.
+    /// Drains everything into `commands`: local notifications first, then the write, then the messages.
+    /// Returns whether there was a write.
     pub(super) fn flush(
         &mut self,
         seq: WriteSeq,
@@ -82,31 +82,34 @@ impl Outbox {
         let seals = std::mem::take(&mut self.seals).into_iter();
         let mut records: Vec<Record> = seals.map(|(epoch, shards)| Record::Seal { epoch, shards }).collect();
         records.append(&mut self.records);
-        let writes = !records.is_empty();
-        if writes {
+        let has_write = !records.is_empty();
+        if has_write {
             commands.push(NodeCommand::Write { seq, records });
         }
         for (to, ranges) in std::mem::take(&mut self.appends) {
             split(ranges, |ranges| commands.push(NodeCommand::SendAppends { to, ranges }));
         }
-        for (to, answers) in std::mem::take(&mut self.answers) {
-            split(answers, |answers| send(commands, to, PeerMessage::Appended { disk, answers }));
+        for (to, replies) in std::mem::take(&mut self.append_replies) {
+            split(replies, |replies| send(commands, to, PeerMessage::Appended { disk, replies }));
         }
         for (to, fetches) in std::mem::take(&mut self.fetches) {
             split(fetches, |fetches| send(commands, to, PeerMessage::Fetch(fetches)));
         }
-        for (to, ranges) in std::mem::take(&mut self.gives) {
+        for (to, ranges) in std::mem::take(&mut self.fetch_replies) {
             split(ranges, |ranges| commands.push(NodeCommand::SendFetched { to, ranges }));
         }
         commands.append(&mut self.snapshots);
-        let (learnt, learning) = (std::mem::take(&mut self.learnt), std::mem::take(&mut self.learning));
+        let (caught_up, catching_up) =
+            (std::mem::take(&mut self.caught_up), std::mem::take(&mut self.catching_up));
         if let Some(to) = leader {
-            split(learnt, |shards| send(commands, to, PeerMessage::ToLeader(ToLeader::Learnt { shards })));
-            split(learning, |shards| {
-                send(commands, to, PeerMessage::ToLeader(ToLeader::Learning { shards }));
+            split(caught_up, |shards| {
+                send(commands, to, PeerMessage::ToLeader(ToLeader::CaughtUp { shards }))
+            });
+            split(catching_up, |shards| {
+                send(commands, to, PeerMessage::ToLeader(ToLeader::CatchingUp { shards }));
             });
         }
-        writes
+        has_write
     }
 }
 
@@ -120,12 +123,12 @@ pub(super) fn send_confirms(
     split(shards, |shards| send(commands, to, PeerMessage::ToLeader(ToLeader::Confirm { boot, shards })));
 }
 
-/// Adds the sending of a message.
+/// Appends a command that sends `message`.
 pub(super) fn send(commands: &mut Vec<NodeCommand>, to: NodeId, message: PeerMessage) {
     commands.push(NodeCommand::Send { to, message });
 }
 
-/// Splits a list into parts that one message may carry.
+/// Splits a list into chunks that each fit in one message.
 pub(super) fn split<T>(mut list: Vec<T>, mut part: impl FnMut(Vec<T>)) {
     while !list.is_empty() {
         let rest = list.split_off(list.len().min(MESSAGE_SHARDS_MAX));

@@ -1,5 +1,5 @@
-//! Which seals a node has reported to the leader, and which it still has to report (rule 19): again to each
-//! new leader, and until they are answered.
+//! Tracks the seals that a node has to report to the leader (rule 19). A report is resent until it is
+//! acknowledged, and again to each new leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,63 +12,63 @@ use super::super::timing::{Time, Timing};
 /// The seals to report to the leader.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SealReports {
-    /// Proposals that are sealed once the write with this number is durable.
-    coming: VecDeque<(WriteSeq, Epoch)>,
-    /// Every shard that any proposal up to this one changes is sealed, durably.
+    /// Proposals that will be sealed once the given write is durable.
+    pending: VecDeque<(WriteSeq, Epoch)>,
+    /// Every shard changed by a proposal up to this one is durably sealed.
     through: Epoch,
-    /// `through` has grown, or there is a new leader.
-    untold: bool,
+    /// `through` has advanced, or there is a new leader.
+    needs_report: bool,
     /// Shards whose tails must be reported.
     tails: BTreeSet<ShardId>,
-    /// Messages without an answer: when they were sent, and the shards whose tails they contain.
-    unanswered: BTreeMap<u64, (Time, Vec<ShardId>)>,
+    /// Unacknowledged reports, with their send times and the shards whose tails they contain.
+    unacked: BTreeMap<u64, (Time, Vec<ShardId>)>,
     number: u64,
 }
 
 impl SealReports {
-    /// The seals of all proposals up to this one are queued, in that write or before.
-    pub(super) fn queued(&mut self, seq: WriteSeq, proposal: Epoch) {
-        self.coming.push_back((seq, proposal));
+    /// Records that the seals of all proposals up to `proposal` are queued in write `seq` or earlier.
+    pub(super) fn record_queued(&mut self, seq: WriteSeq, proposal: Epoch) {
+        self.pending.push_back((seq, proposal));
     }
 
-    /// The disk has everything up to this write.
-    pub(super) fn settle(&mut self, durable: WriteSeq) {
-        while let Some((_, proposal)) = self.coming.pop_front_if(|(seq, _)| *seq <= durable) {
-            self.untold |= proposal > self.through;
+    /// Records that all writes up to `durable` are on disk.
+    pub(super) fn handle_durable(&mut self, durable: WriteSeq) {
+        while let Some((_, proposal)) = self.pending.pop_front_if(|(seq, _)| *seq <= durable) {
+            self.needs_report |= proposal > self.through;
             self.through = self.through.max(proposal);
         }
     }
 
-    /// The shard's newest seal is durable, and its tail counts.
-    pub(super) fn tell(&mut self, shard: ShardId) {
+    /// Schedules a report of the shard's tail, now that its newest seal is durable.
+    pub(super) fn schedule(&mut self, shard: ShardId) {
         self.tails.insert(shard);
     }
 
-    /// There is a new leader, which knows nothing yet; `pending` are the shards whose tails may count.
-    pub(super) fn tell_all(&mut self, pending: impl Iterator<Item = ShardId>) {
-        self.unanswered.clear();
+    /// Schedules all reports again for a new leader. `pending` lists the shards whose tails may count.
+    pub(super) fn leader_changed(&mut self, pending: impl Iterator<Item = ShardId>) {
+        self.unacked.clear();
         self.tails.extend(pending);
-        self.untold = true;
+        self.needs_report = true;
     }
 
-    /// The leader has answered a message.
-    pub(super) fn answered(&mut self, number: u64) {
-        self.unanswered.remove(&number);
+    /// Records the leader's reply to a report.
+    pub(super) fn handle_reply(&mut self, number: u64) {
+        self.unacked.remove(&number);
     }
 
-    /// Prepares messages to be sent again that were not answered in time.
+    /// Schedules a resend of the reports that were not acknowledged in time.
     pub(super) fn tick(&mut self, now: Time, timing: &Timing) {
         let stale = |(sent, _): &(Time, Vec<ShardId>)| now.since(*sent) >= timing.resend;
-        for (_, (_, shards)) in self.unanswered.extract_if(.., |_, message| stale(message)) {
+        for (_, (_, shards)) in self.unacked.extract_if(.., |_, message| stale(message)) {
             self.tails.extend(shards);
-            self.untold = true;
+            self.needs_report = true;
         }
     }
 
-    /// The next message to send: its number, the proposal up to which everything is sealed, and the shards
-    /// whose tails it contains.
-    pub(super) fn next(&mut self, now: Time) -> Option<(u64, Epoch, Vec<ShardId>)> {
-        if self.tails.is_empty() && !self.untold {
+    /// Returns the next report to send: its number, the proposal up to which all shards are sealed, and the
+    /// shards whose tails it contains.
+    pub(super) fn next_report(&mut self, now: Time) -> Option<(u64, Epoch, Vec<ShardId>)> {
+        if self.tails.is_empty() && !self.needs_report {
             return None;
         }
         let mut shards = Vec::new();
@@ -77,9 +77,9 @@ impl SealReports {
         {
             shards.push(shard);
         }
-        self.untold = false;
+        self.needs_report = false;
         self.number += 1;
-        self.unanswered.insert(self.number, (now, shards.clone()));
+        self.unacked.insert(self.number, (now, shards.clone()));
         Some((self.number, self.through, shards))
     }
 }

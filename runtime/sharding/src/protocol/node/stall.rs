@@ -10,12 +10,12 @@ use crate::ids::Epoch;
 
 use super::super::timing::{Time, Timing};
 
-/// How long a grant may wait for its proposal to be applied. The node cannot use the grant meanwhile, so this
-/// only has to cover the usual catch-up after a restart.
+/// How long a grant may wait for its proposal to be applied. The node cannot use the grant in the meantime,
+/// so this only has to cover the usual catch-up after a restart.
 const APPLY_STALL: Duration = Duration::from_secs(3);
 
-/// How long the disk may complete none of the pending writes. A busy disk can take seconds for one fdatasync,
-/// and the node still serves meanwhile.
+/// How long the disk may go without completing a pending write. A busy disk can take seconds for one
+/// fdatasync, and the node keeps serving in the meantime.
 const DISK_STALL: Duration = Duration::from_secs(5);
 
 /// The reason why a node cannot make progress.
@@ -41,7 +41,7 @@ impl fmt::Display for Stall {
 pub(super) struct StallDetector {
     /// While writes are pending: when the first was queued, or when the disk last completed one.
     disk: Option<Time>,
-    /// The first unapplied proposal that a grant named, and when that grant arrived.
+    /// The first unapplied proposal that a grant referred to, and when that grant arrived.
     proposal: Option<(Epoch, Time)>,
 }
 
@@ -62,13 +62,14 @@ impl StallDetector {
         self.proposal.take_if(|(proposal, _)| *proposal <= applied);
     }
 
-    /// After `repair control`, the new leader's log may lack the proposal that its predecessor named.
+    /// Clears the wait, because after `repair control` the new leader's log may lack the proposal that its
+    /// predecessor referred to.
     pub(super) fn leader_changed(&mut self) {
         self.proposal = None;
     }
 
-    /// The current stall, if any. A lease longer than a limit extends that limit: the operator expects pauses
-    /// of that length.
+    /// Returns the current stall, if any. A lease longer than a limit extends that limit, because the
+    /// operator expects pauses of that length.
     pub(super) fn check(&self, now: Time, timing: &Timing) -> Option<Stall> {
         let exceeds = |since: Time, limit: Duration| now.since(since) >= limit.max(timing.lease);
         if self.disk.is_some_and(|since| exceeds(since, DISK_STALL)) {

@@ -13,14 +13,14 @@ use serde_json::Value;
 use shardloom_api::operations::{AdminOperation, OperationType};
 use shardloom_api::workloads::Workload;
 use shardloom_harness::cluster::{Cluster, check};
-use shardloom_harness::load::Load;
+use shardloom_harness::load::CounterLoad;
 use shardloom_harness::random::Random;
-use shardloom_harness::{Options, artefacts, until};
+use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use super::model::{Command, Model, Observation, Run, Snapshot};
-use super::running;
+use super::model::{AdminCommand, CommandRun, Observation, WorkloadModel, WorkloadSnapshot};
+use super::running_operations;
 use super::stepped::{DEADLINE, SteppedCommand};
-use crate::upgrading::wait_for_newest_level;
+use crate::upgrades::wait_for_newest_level;
 
 const SEEDS_IN_CI: u64 = 3;
 const KEYS: [&str; 6] = ["ada", "adam", "bob", "cy", "di", "ed"];
@@ -29,19 +29,19 @@ const CONCURRENT_COMMANDS_MAX: usize = 3;
 /// Rows per key that make a deletion slow enough for a restore to overtake it.
 const BALLAST_ROWS: usize = 2_000;
 
-struct Actor {
+struct RunningCommand {
     process: SteppedCommand,
-    run: Run,
+    run: CommandRun,
     /// The model's history position when the command was spawned.
     spawned_at: usize,
 }
 
-struct Schedule<'a> {
+struct CommandSchedule<'a> {
     cluster: &'a Cluster,
     name: String,
     random: Random,
-    model: Model,
-    actors: Vec<Actor>,
+    model: WorkloadModel,
+    actors: Vec<RunningCommand>,
     /// The source of unique values, releases and directory names.
     counter: u64,
     trace: Vec<String>,
@@ -51,19 +51,19 @@ struct Schedule<'a> {
 fn overlapping_operations_match_the_model() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let (first, count) = (number("SHARDLOOM_SEED", 0), number("SHARDLOOM_RUNS", SEEDS_IN_CI));
-    check(Options::of(1).map(|options| Options { shards: 4, ..options }), |cluster| {
+    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "bystander", &[])?;
-        let load = Load::new("bystander", vec![cluster.url(0, "")], 1, "load");
-        let ((), tally) = load.during(|| {
+        let load = CounterLoad::new("bystander", vec![cluster.url(0, "")], 1, "load");
+        let ((), report) = load.run_during(|| {
             (first..first + count).try_for_each(|seed| {
-                let mut schedule = Schedule::new(cluster, seed)?;
+                let mut schedule = CommandSchedule::new(cluster, seed)?;
                 schedule
                     .run()
                     .with_context(|| format!("SHARDLOOM_SEED={seed}\n{}", schedule.trace.join("\n")))
             })
         })?;
-        tally.verdict()
+        report.verify()
     });
 }
 
@@ -79,17 +79,25 @@ fn deploy_arguments(name: &str, release: u64, has_objects: bool) -> Result<Vec<S
     ])
 }
 
-fn borrowed(arguments: &[String]) -> Vec<&str> {
+fn as_strs(arguments: &[String]) -> Vec<&str> {
     arguments.iter().map(String::as_str).collect()
 }
 
-impl<'a> Schedule<'a> {
-    fn new(cluster: &'a Cluster, seed: u64) -> Result<Schedule<'a>> {
+impl<'a> CommandSchedule<'a> {
+    fn new(cluster: &'a Cluster, seed: u64) -> Result<CommandSchedule<'a>> {
         let (name, mut random) = (format!("shop-{seed}"), Random::new(seed, 0));
         let has_objects = random.percent(25);
-        cluster.cli(&borrowed(&deploy_arguments(&name, 0, has_objects)?))?;
-        let model = Model::new(Snapshot { release: 0, has_objects, values: BTreeMap::new() });
-        Ok(Schedule { cluster, name, random, model, actors: Vec::new(), counter: 0, trace: Vec::new() })
+        cluster.cli(&as_strs(&deploy_arguments(&name, 0, has_objects)?))?;
+        let model = WorkloadModel::new(WorkloadSnapshot { release: 0, has_objects, values: BTreeMap::new() });
+        Ok(CommandSchedule {
+            cluster,
+            name,
+            random,
+            model,
+            actors: Vec::new(),
+            counter: 0,
+            trace: Vec::new(),
+        })
     }
 
     fn run(&mut self) -> Result<()> {
@@ -99,41 +107,42 @@ impl<'a> Schedule<'a> {
         for _ in 0..COMMANDS_PER_SEED {
             self.spawn_random()?;
             while self.actors.len() >= CONCURRENT_COMMANDS_MAX || self.random.percent(50) {
-                self.take_turn()?;
+                self.random_step()?;
             }
         }
         while !self.actors.is_empty() {
-            self.take_turn()?;
+            self.random_step()?;
         }
         self.finish()
     }
 
-    /// Resumes what was interrupted, and then proves each backup by restoring it.
+    /// Resumes the interrupted operations, and then verifies each backup by restoring it.
     fn finish(&mut self) -> Result<()> {
-        for operation in running(self.cluster)? {
+        for operation in running_operations(self.cluster)? {
             match operation.summary.kind {
                 OperationType::Backup => self.spawn_abort(&operation)?,
                 _ => self.spawn_resume(&operation)?,
             }
             self.drain()?;
         }
-        ensure!(running(self.cluster)?.is_empty(), "an interrupted operation cannot be resumed");
+        ensure!(running_operations(self.cluster)?.is_empty(), "an interrupted operation cannot be resumed");
         let earlier = self.model.backups();
-        earlier.iter().try_for_each(|directory| self.prove_backup(directory))?;
+        earlier.iter().try_for_each(|directory| self.verify_backup(directory))?;
         self.nest_restore_in_backup()?;
         for directory in self.model.backups().iter().filter(|directory| !earlier.contains(directory)) {
-            self.prove_backup(directory)?;
+            self.verify_backup(directory)?;
         }
         self.cluster.cli(&["undeploy", &self.name, "--delete-state"]).map(drop)
     }
 
-    fn prove_backup(&mut self, directory: &str) -> Result<()> {
+    fn verify_backup(&mut self, directory: &str) -> Result<()> {
         self.spawn_restore(directory.to_owned())?;
         ensure!(self.drain()?, "a completed backup cannot be restored");
         Ok(())
     }
 
-    /// Starts and ends a restore at two random points of a backup. Random turns rarely produce this order.
+    /// Starts and ends a restore at two random points of a backup. Random scheduling rarely produces this
+    /// order.
     fn nest_restore_in_backup(&mut self) -> Result<()> {
         self.spawn_backup()?;
         let (before, during) = (1 + self.random.below(4), 1 + self.random.below(10));
@@ -161,7 +170,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Writes a value, or lets one command make a burst of requests, after which it may be killed.
-    fn take_turn(&mut self) -> Result<()> {
+    fn random_step(&mut self) -> Result<()> {
         if self.actors.is_empty() || self.random.percent(25) {
             let key = self.random_key();
             return self.write(key);
@@ -174,7 +183,7 @@ impl<'a> Schedule<'a> {
             }
         }
         if self.random.percent(12) {
-            let Actor { process, run, .. } = &mut self.actors[actor];
+            let RunningCommand { process, run, .. } = &mut self.actors[actor];
             let pending = process.next_request()?;
             self.trace.push(format!("{:?} is killed with the pending request {pending:?}", run.command));
             process.kill()?;
@@ -198,8 +207,9 @@ impl<'a> Schedule<'a> {
         };
         self.trace.push(format!("{:?}: {request}", self.actors[actor].run.command));
         self.actors[actor].process.send()?;
-        let is_deletion = self.actors[actor].run.command == Command::Delete && request.starts_with("DELETE");
-        let seen = if is_deletion
+        let is_deletion =
+            self.actors[actor].run.command == AdminCommand::Delete && request.starts_with("DELETE");
+        let observed = if is_deletion
             && self.model.serving().is_some()
             && self.model.is_current(&self.actors[actor].run)
         {
@@ -212,21 +222,21 @@ impl<'a> Schedule<'a> {
             self.actors[actor].process.receive()?;
             if request.starts_with("GET") { self.model.expected() } else { self.observe()? }
         };
-        let mut runs: Vec<&mut Run> = self.actors.iter_mut().map(|actor| &mut actor.run).collect();
-        self.model.step(&mut runs, actor, seen).map(|()| None)
+        let mut runs: Vec<&mut CommandRun> = self.actors.iter_mut().map(|actor| &mut actor.run).collect();
+        self.model.step(&mut runs, actor, observed).map(|()| None)
     }
 
     fn check_exit(&mut self, actor: usize) -> Result<bool> {
-        let Actor { mut process, run, spawned_at } = self.actors.remove(actor);
+        let RunningCommand { mut process, run, spawned_at } = self.actors.remove(actor);
         let (code, stderr) = process.outcome()?;
         self.trace.push(format!("{:?} exits with {code:?}: {}", run.command, stderr.trim()));
         ensure!(matches!(code, None | Some(0 | 1)), "the command crashed, or its arguments are wrong");
         ensure!(code != Some(0) || run.is_fulfilled, "{run:?} succeeded without its effect");
-        // Nothing but a lost row can fail a restore that is still running.
+        // Only a lost row can fail a restore that is still running.
         ensure!(!stderr.contains("the restore is incomplete"), "restored rows were lost");
-        let (seen, expected) = (self.observe()?, self.model.expected());
-        ensure!(seen == expected, "the workload changed by itself from {expected:?} to {seen:?}");
-        if let (Command::Backup { directory }, Some(0)) = (run.command, code) {
+        let (observed, expected) = (self.observe()?, self.model.expected());
+        ensure!(observed == expected, "the workload changed by itself from {expected:?} to {observed:?}");
+        if let (AdminCommand::Backup { directory }, Some(0)) = (run.command, code) {
             let manifest: Value =
                 serde_json::from_slice(&std::fs::read(format!("{directory}/manifest.json"))?)?;
             let mut workloads = manifest["workloads"].as_array().into_iter().flatten();
@@ -238,10 +248,10 @@ impl<'a> Schedule<'a> {
     }
 
     fn observe(&self) -> Result<Observation> {
-        let operations = running(self.cluster)?;
+        let operations = running_operations(self.cluster)?;
         let lock = operations.iter().find(|operation| operation.summary.workloads.contains(&self.name));
-        let shown = self.cluster.admin(0, "GET", &format!("/v1/workloads/{}", self.name)).send()?;
-        if lock.is_some() || shown.status == 404 {
+        let reply = self.cluster.admin(0, "GET", &format!("/v1/workloads/{}", self.name)).send()?;
+        if lock.is_some() || reply.status == 404 {
             let status = self.cluster.call(0, &self.name, KEYS[0], "", b"get ada")?.status;
             ensure!(
                 status == if lock.is_some() { 503 } else { 404 },
@@ -253,7 +263,7 @@ impl<'a> Schedule<'a> {
                 Some(_) => Observation::Converting,
             });
         }
-        let spec = shown.good()?.json::<Workload>()?.spec;
+        let spec = reply.ensure_ok()?.json::<Workload>()?.spec;
         let mut values = BTreeMap::new();
         for key in KEYS {
             match self.script(key, &format!("get {key}"))?.trim() {
@@ -262,11 +272,11 @@ impl<'a> Schedule<'a> {
             }
         }
         let (release, has_objects) = (spec.config["release"].parse()?, !spec.state_scope.is_default());
-        Ok(Observation::Serving(Snapshot { release, has_objects, values }))
+        Ok(Observation::Serving(WorkloadSnapshot { release, has_objects, values }))
     }
 
     fn script(&self, key: &str, script: &str) -> Result<String> {
-        Ok(self.cluster.call(0, &self.name, key, "", script.as_bytes())?.good()?.text())
+        Ok(self.cluster.call(0, &self.name, key, "", script.as_bytes())?.ensure_ok()?.text())
     }
 
     fn write(&mut self, key: &str) -> Result<()> {
@@ -293,18 +303,18 @@ impl<'a> Schedule<'a> {
         self.cluster.directory().join(format!("{}-{number}", self.name)).display().to_string()
     }
 
-    fn spawn(&mut self, command: Command, arguments: &[&str]) -> Result<()> {
+    fn spawn(&mut self, command: AdminCommand, arguments: &[&str]) -> Result<()> {
         self.trace.push(format!("spawn {}", arguments.join(" ")));
         let upstream = self.cluster.node(0).addresses.http;
         let process = SteppedCommand::spawn(self.cluster.cli_command(arguments)?, upstream)?;
-        let run = Run { command, started_in: None, has_acted: false, is_fulfilled: false };
-        self.actors.push(Actor { process, run, spawned_at: self.model.now() });
+        let run = CommandRun { command, started_in: None, has_acted: false, is_fulfilled: false };
+        self.actors.push(RunningCommand { process, run, spawned_at: self.model.now() });
         Ok(())
     }
 
     fn spawn_random(&mut self) -> Result<()> {
         let name = &self.name.clone();
-        let operations = running(self.cluster)?;
+        let operations = running_operations(self.cluster)?;
         if !operations.is_empty() {
             let operation = self.random.pick(&operations);
             match self.random.below(5) {
@@ -318,21 +328,21 @@ impl<'a> Schedule<'a> {
             0 | 1 => {
                 let release = self.unique();
                 self.spawn(
-                    Command::Deploy { release },
-                    &borrowed(&deploy_arguments(name, release, has_objects)?),
+                    AdminCommand::Deploy { release },
+                    &as_strs(&deploy_arguments(name, release, has_objects)?),
                 )
             }
-            2 => self.spawn(Command::Rollback, &["rollback", name]),
+            2 => self.spawn(AdminCommand::Rollback, &["rollback", name]),
             3 => self.spawn_deletion(),
             4..=6 => self.spawn_backup(),
             7..=9 => self.spawn_random_restore(),
             _ if has_objects => {
                 let key = self.random_key();
-                self.spawn(Command::Erase { key: key.to_owned() }, &["erase", name, key])
+                self.spawn(AdminCommand::Erase { key: key.to_owned() }, &["erase", name, key])
             }
             _ => {
                 let directory = self.new_directory();
-                self.spawn(Command::ToObjects, &["to-objects", name, &directory])
+                self.spawn(AdminCommand::ToObjects, &["to-objects", name, &directory])
             }
         }
     }
@@ -340,7 +350,7 @@ impl<'a> Schedule<'a> {
     /// Some deletions have many rows to remove, and are followed by a restore at once.
     fn spawn_deletion(&mut self) -> Result<()> {
         let name = &self.name.clone();
-        self.spawn(Command::Delete, &["undeploy", name, "--delete-state"])?;
+        self.spawn(AdminCommand::Delete, &["undeploy", name, "--delete-state"])?;
         if self.model.serving().is_none() || self.random.percent(50) {
             return Ok(());
         }
@@ -357,7 +367,7 @@ impl<'a> Schedule<'a> {
 
     fn spawn_backup(&mut self) -> Result<()> {
         let directory = self.new_directory();
-        self.spawn(Command::Backup { directory: directory.clone() }, &["backup", &directory])
+        self.spawn(AdminCommand::Backup { directory: directory.clone() }, &["backup", &directory])
     }
 
     fn spawn_random_restore(&mut self) -> Result<()> {
@@ -367,21 +377,21 @@ impl<'a> Schedule<'a> {
 
     fn spawn_restore(&mut self, directory: String) -> Result<()> {
         let arguments = ["restore", &directory, "--workload", &self.name.clone()];
-        self.spawn(Command::Restore { directory: directory.clone() }, &arguments)
+        self.spawn(AdminCommand::Restore { directory: directory.clone() }, &arguments)
     }
 
     fn spawn_resume(&mut self, operation: &AdminOperation) -> Result<()> {
         let directory = operation.directory.clone().context("the operation has no directory")?;
         let command = match operation.summary.kind {
-            OperationType::Backup => Command::Backup { directory },
-            OperationType::Restore => Command::Restore { directory },
-            _ => Command::ToObjects,
+            OperationType::Backup => AdminCommand::Backup { directory },
+            OperationType::Restore => AdminCommand::Restore { directory },
+            _ => AdminCommand::ToObjects,
         };
         self.spawn(command, &["operations", "resume", &operation.summary.id.to_string()])
     }
 
     fn spawn_abort(&mut self, operation: &AdminOperation) -> Result<()> {
         let lock = (operation.summary.kind != OperationType::Backup).then_some(self.model.locks);
-        self.spawn(Command::Abort { lock }, &["operations", "abort", &operation.summary.id.to_string()])
+        self.spawn(AdminCommand::Abort { lock }, &["operations", "abort", &operation.summary.id.to_string()])
     }
 }

@@ -7,23 +7,23 @@ mod stepped;
 use anyhow::{Context, Result, ensure};
 use shardloom_api::operations::{AdminOperation, OperationList, OperationType};
 use shardloom_api::workloads::Workload;
-use shardloom_harness::Options;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, check};
 
 use self::stepped::{DEADLINE, SteppedCommand};
-use crate::backup::{back_up, refused};
-use crate::upgrading::wait_for_newest_level;
+use crate::backup::{back_up, check_cli_fails};
+use crate::upgrades::wait_for_newest_level;
 
 const RESTORE_ROWS: &str = "POST /v1/admin/restore/shards/";
 
-fn running(cluster: &Cluster) -> Result<Vec<AdminOperation>> {
-    let list: OperationList = cluster.admin(0, "GET", "/v1/admin/operations").send()?.good()?.json()?;
+fn running_operations(cluster: &Cluster) -> Result<Vec<AdminOperation>> {
+    let list: OperationList = cluster.admin(0, "GET", "/v1/admin/operations").send()?.ensure_ok()?.json()?;
     Ok(list.running().cloned().collect())
 }
 
 /// Runs a test on one node, where the key `ada` of `shop` has the value 5.
 fn with_shop(test: impl FnOnce(&mut Cluster) -> Result<()>) {
-    check(Options::of(1).map(|options| Options { shards: 2, ..options }), |cluster| {
+    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 2, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("scripted", "shop", &[])?;
         script(cluster, "set ada 5")?;
@@ -32,7 +32,7 @@ fn with_shop(test: impl FnOnce(&mut Cluster) -> Result<()>) {
 }
 
 fn script(cluster: &Cluster, script: &str) -> Result<String> {
-    Ok(cluster.call(0, "shop", "ada", "", script.as_bytes())?.good()?.text().trim().to_owned())
+    Ok(cluster.call(0, "shop", "ada", "", script.as_bytes())?.ensure_ok()?.text().trim().to_owned())
 }
 
 fn expect_value(cluster: &Cluster, expected: &str) -> Result<()> {
@@ -57,8 +57,8 @@ fn release(mut command: SteppedCommand) -> Result<(Option<i32>, String)> {
     command.outcome()
 }
 
-fn id_of(cluster: &Cluster, kind: OperationType) -> Result<String> {
-    let found = running(cluster)?.into_iter().find(|operation| operation.summary.kind == kind);
+fn operation_id(cluster: &Cluster, kind: OperationType) -> Result<String> {
+    let found = running_operations(cluster)?.into_iter().find(|operation| operation.summary.kind == kind);
     Ok(found.with_context(|| format!("no {kind} is running"))?.summary.id.to_string())
 }
 
@@ -67,7 +67,7 @@ fn directory(cluster: &Cluster, name: &str) -> String {
 }
 
 #[test]
-fn interrupted_restore_stays_locked_across_a_restart_and_resumes() {
+fn restore_lock_survives_restart() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
         script(cluster, "set ada 6")?;
@@ -75,12 +75,12 @@ fn interrupted_restore_stays_locked_across_a_restart_and_resumes() {
         cluster.kill(0)?;
         cluster.restart(0)?;
         cluster.wait_until_served(DEADLINE)?;
-        let id = id_of(cluster, OperationType::Restore)?;
+        let id = operation_id(cluster, OperationType::Restore)?;
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("operation  {id} restore, locks shop")), "{status}");
-        refused(cluster, &["undeploy", "shop"], &format!("shardloom operations resume {id}"))?;
+        check_cli_fails(cluster, &["undeploy", "shop"], &format!("shardloom operations resume {id}"))?;
         cluster.cli(&["operations", "resume", &id])?;
-        refused(cluster, &["operations", "abort", &id], "has already ended: completed")?;
+        check_cli_fails(cluster, &["operations", "abort", &id], "has already ended: completed")?;
         expect_value(cluster, "5")
     });
 }
@@ -89,13 +89,13 @@ fn interrupted_restore_stays_locked_across_a_restart_and_resumes() {
 fn partial_restore_is_not_listed() {
     with_shop(|cluster| {
         cluster.deploy("counter", "carts", &["--state-scope", "object"])?;
-        cluster.call(0, "carts", "ada", "add", b"1")?.good()?;
+        cluster.call(0, "carts", "ada", "add", b"1")?.ensure_ok()?;
         let monday = back_up(cluster, "monday")?;
         let restore = hold(cluster, &["restore", &monday, "--workload", "carts"], RESTORE_ROWS)?;
         let reads: [&[&str]; 4] =
             [&["objects", "carts"], &["state", "carts", "ada"], &["timers", "carts"], &["messages", "carts"]];
         for read in reads {
-            refused(cluster, read, "carts is being restored")?;
+            check_cli_fails(cluster, read, "carts is being restored")?;
         }
         let (code, stderr) = release(restore)?;
         ensure!(code == Some(0), "{stderr}");
@@ -104,7 +104,7 @@ fn partial_restore_is_not_listed() {
 }
 
 #[test]
-fn delayed_restore_does_not_repeat_a_completed_one() {
+fn delayed_restore_is_not_repeated() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
         let arguments = ["restore", monday.as_str(), "--workload", "shop"];
@@ -118,7 +118,7 @@ fn delayed_restore_does_not_repeat_a_completed_one() {
 }
 
 #[test]
-fn restore_rejects_a_deploy_after_its_access_check() {
+fn restore_rejects_concurrent_deploy() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
         let restore = hold(cluster, &["restore", &monday, "--workload", "shop"], "POST /v1/admin/restore ")?;
@@ -143,27 +143,27 @@ fn delayed_deletion_spares_a_later_restore() {
 }
 
 #[test]
-fn whole_restore_locks_workloads_that_are_not_deployed_yet() {
+fn full_restore_locks_undeployed_workloads() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
         script(cluster, "set ada 6")?;
         let tuesday = back_up(cluster, "tuesday")?;
         cluster.cli(&["undeploy", "shop", "--delete-state"])?;
         drop(hold(cluster, &["restore", &monday], RESTORE_ROWS)?);
-        let id = id_of(cluster, OperationType::Restore)?;
+        let id = operation_id(cluster, OperationType::Restore)?;
         let status = cluster.call(0, "shop", "ada", "", b"get ada")?.status;
         ensure!(status == 503, "a call during the restore gets {status}");
-        refused(cluster, &["objects", "shop"], &format!("(operation {id})"))?;
+        check_cli_fails(cluster, &["objects", "shop"], &format!("(operation {id})"))?;
         let listed = cluster.cli(&["workloads"])?;
         ensure!(listed.contains(&format!("operation {id} (restore) locks all workloads")), "{listed}");
-        refused(cluster, &["operations", "resume", &id, "--directory", &tuesday], &monday)?;
+        check_cli_fails(cluster, &["operations", "resume", &id, "--directory", &tuesday], &monday)?;
         cluster.cli(&["operations", "resume", &id])?;
         expect_value(cluster, "5")
     });
 }
 
 #[test]
-fn paused_workload_is_reported_to_a_waiting_sender() {
+fn waiting_sender_learns_of_pause() {
     with_shop(|cluster| {
         cluster.cli(&["pause", "shop"])?;
         let arguments = ["send", "shop", "ada", "--body", "set ada 6", "--wait"];
@@ -180,7 +180,7 @@ fn paused_workload_is_reported_to_a_waiting_sender() {
 #[test]
 fn oversized_message_is_the_senders_error() {
     with_shop(|cluster| {
-        refused(cluster, &["send", "shop", "ada", "--body", &"x".repeat(62_000)], "too-large")
+        check_cli_fails(cluster, &["send", "shop", "ada", "--body", &"x".repeat(62_000)], "too-large")
     });
 }
 
@@ -189,9 +189,9 @@ fn aborted_conversion_serves_again() {
     with_shop(|cluster| {
         let (first, second) = (directory(cluster, "first"), directory(cluster, "second"));
         let conversion = hold(cluster, &["to-objects", "shop", &first], "POST /v1/admin/restore ")?;
-        let id = id_of(cluster, OperationType::ToObjects)?;
-        refused(cluster, &["to-objects", "shop", &first], "another command is writing")?;
-        refused(cluster, &["to-objects", "shop", &second], &format!("locked by operation {id}"))?;
+        let id = operation_id(cluster, OperationType::ToObjects)?;
+        check_cli_fails(cluster, &["to-objects", "shop", &first], "another command is writing")?;
+        check_cli_fails(cluster, &["to-objects", "shop", &second], &format!("locked by operation {id}"))?;
         cluster.cli(&["operations", "abort", &id])?;
         script(cluster, "set ada 8")?;
         let (code, stderr) = release(conversion)?;
@@ -201,14 +201,14 @@ fn aborted_conversion_serves_again() {
 }
 
 #[test]
-fn conversion_behind_another_restore_names_its_own_operation() {
+fn blocked_conversion_names_own_operation() {
     with_shop(|cluster| {
         cluster.deploy("counter", "other", &[])?;
-        cluster.call(0, "other", "ada", "add", b"1")?.good()?;
+        cluster.call(0, "other", "ada", "add", b"1")?.ensure_ok()?;
         let monday = back_up(cluster, "monday")?;
         let arguments = ["to-objects", "shop", &directory(cluster, "by-shard")];
         let conversion = hold(cluster, &arguments, "POST /v1/admin/restore ")?;
-        let id = id_of(cluster, OperationType::ToObjects)?;
+        let id = operation_id(cluster, OperationType::ToObjects)?;
         let restore = hold(cluster, &["restore", &monday, "--workload", "other"], RESTORE_ROWS)?;
         let (code, stderr) = release(conversion)?;
         let advice = format!("shop stays offline until you run `shardloom operations resume {id}`");
@@ -220,21 +220,21 @@ fn conversion_behind_another_restore_names_its_own_operation() {
 }
 
 #[test]
-fn interrupted_conversion_resumes_with_its_own_patterns() {
+fn conversion_resumes_with_original_patterns() {
     with_shop(|cluster| {
         let by_shard = directory(cluster, "by-shard");
         drop(hold(cluster, &["to-objects", "shop", &by_shard], "GET /v1/admin/backup/shards/")?);
-        ensure!(running(cluster)?.is_empty(), "the check took a lock");
+        ensure!(running_operations(cluster)?.is_empty(), "the check took a lock");
         drop(hold(cluster, &["to-objects", "shop", &by_shard], RESTORE_ROWS)?);
-        refused(cluster, &["to-objects", "shop", &by_shard, "--row", "a{key}"], "other patterns")?;
-        cluster.cli(&["operations", "resume", &id_of(cluster, OperationType::ToObjects)?])?;
+        check_cli_fails(cluster, &["to-objects", "shop", &by_shard, "--row", "a{key}"], "other patterns")?;
+        cluster.cli(&["operations", "resume", &operation_id(cluster, OperationType::ToObjects)?])?;
         ensure!(cluster.cli(&["objects", "shop"])?.trim() == "ada");
         expect_value(cluster, "5")
     });
 }
 
 #[test]
-fn conversion_aborts_on_a_row_written_after_its_check() {
+fn conversion_aborts_on_late_row() {
     with_shop(|cluster| {
         script(cluster, "delete ada\nset balance-ada 5")?;
         let arguments = ["to-objects", "shop", &directory(cluster, "by-shard"), "--row", "balance-{key}"];
@@ -247,15 +247,15 @@ fn conversion_aborts_on_a_row_written_after_its_check() {
 }
 
 #[test]
-fn conversion_rejects_rows_that_would_exceed_the_state_limit() {
+fn conversion_enforces_state_limit() {
     with_shop(|cluster| {
         cluster.deploy("scripted", "shop", &["--limit", "state_bytes=900"])?;
         let key = "k".repeat(200);
         let write = format!("set {key} {}", "v".repeat(600));
-        let reply = cluster.call(0, "shop", &key, "", write.as_bytes())?.good()?.text();
+        let reply = cluster.call(0, "shop", &key, "", write.as_bytes())?.ensure_ok()?.text();
         ensure!(reply.trim() == "ok", "{reply}");
         let arguments = ["to-objects", "shop", &directory(cluster, "by-shard")];
-        refused(cluster, &arguments, "over its limit of 900")?;
+        check_cli_fails(cluster, &arguments, "over its limit of 900")?;
         expect_value(cluster, "5")?;
         cluster.deploy("scripted", "shop", &["--limit", "state_bytes=1100"])?;
         cluster.cli(&arguments)?;
@@ -265,7 +265,7 @@ fn conversion_rejects_rows_that_would_exceed_the_state_limit() {
 }
 
 #[test]
-fn restore_omits_old_versions_that_exceed_one_request() {
+fn restore_omits_oversized_version_history() {
     with_shop(|cluster| {
         let names = ["shop", "a", "b", "c"];
         let rules = |version: u32| format!("{version:060000}");
@@ -282,14 +282,14 @@ fn restore_omits_old_versions_that_exceed_one_request() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success() && stderr.contains("of shop are not restored"), "{stderr}");
         cluster.cli(&["rollback", "shop"])?;
-        let shop: Workload = cluster.admin(0, "GET", "/v1/workloads/shop").send()?.good()?.json()?;
+        let shop: Workload = cluster.admin(0, "GET", "/v1/workloads/shop").send()?.ensure_ok()?.json()?;
         ensure!(shop.spec.config["rules"] == rules(8), "the newest versions were not restored");
         expect_value(cluster, "5")
     });
 }
 
 #[test]
-fn restore_reads_a_manifest_of_any_size() {
+fn restore_reads_large_manifest() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
         script(cluster, "set ada 6")?;
@@ -302,13 +302,13 @@ fn restore_reads_a_manifest_of_any_size() {
 }
 
 #[test]
-fn interrupted_backup_blocks_nothing_and_resumes() {
+fn interrupted_backup_resumes_without_blocking() {
     with_shop(|cluster| {
         let nightly = directory(cluster, "nightly");
         drop(hold(cluster, &["backup", &nightly], "GET /v1/admin/backup/shards/")?);
         cluster.deploy("scripted", "shop", &["--config", "release=2"])?;
         script(cluster, "set ada 9")?;
-        cluster.cli(&["operations", "resume", &id_of(cluster, OperationType::Backup)?])?;
+        cluster.cli(&["operations", "resume", &operation_id(cluster, OperationType::Backup)?])?;
         script(cluster, "set ada 10")?;
         cluster.cli(&["restore", &nightly, "--workload", "shop"])?;
         expect_value(cluster, "9")

@@ -1,4 +1,4 @@
-//! Runs a command behind a proxy that forwards one request at a time, when the test says so.
+//! Runs a command behind a proxy that forwards one request at a time, under the test's control.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -78,7 +78,7 @@ impl SteppedCommand {
         Ok(())
     }
 
-    /// The exit code, which is `None` if the command was killed, and its standard error.
+    /// Returns the exit code, which is `None` if the command was killed, and its stderr.
     pub(super) fn outcome(&mut self) -> Result<(Option<i32>, String)> {
         let mut stderr = String::new();
         if let Some(mut pipe) = self.child.stderr.take() {

@@ -1,14 +1,19 @@
-//! The whole state of a shard, from one disk to another: for a replica that lacks what the log has given up.
+//! Transfers a shard's whole state from one disk to another, for a replica that needs entries which the log
+//! has already dropped.
 //!
-//! What is sent is what the database holds, and is named by the last entry that was in it at the beginning; the log goes on after that. Entries
-//! are flushed into it meanwhile, so that neither the log nor the memory above it grows: entries are plain puts and deletes, so going over them
-//! again from the beginning leads to the same state, once the log is there up to what was flushed at the end. Until then the copy is no
-//! state of the shard, and nobody serves it: all that was flushed is committed, so it is in every log that a recovery may take.
-//! It arrives in a copy of its own beside what is in use, and takes its place in one step.
+//! A snapshot is the content of the database. It is identified by the last entry that the database held when
+//! the transfer started, and the log continues from there.
+//!
+//! Flushes continue during the transfer, so that neither the log nor the overlay grows. Entries are plain
+//! puts and deletes, so replaying them from the start of the transfer gives the same state, once the log has
+//! reached the last flushed entry. Until then the copy is not a valid state of the shard, and is never
+//! served. All flushed entries are committed, so they are in every log that a recovery may choose.
+//!
+//! The receiver writes the snapshot to a separate copy, which replaces the active one atomically.
 
-mod arrive;
 mod part;
+mod receive;
 mod send;
 
-pub(crate) use arrive::Arrivals;
-pub(crate) use send::{Pace, SnapshotRequest, SnapshotSender, SnapshotSource};
+pub(crate) use receive::SnapshotReceiver;
+pub(crate) use send::{SnapshotRateLimiter, SnapshotRequest, SnapshotSender, SnapshotSource};

@@ -1,39 +1,39 @@
-//! Parts of a snapshot on their way, and the digest of the whole.
+//! The wire format of snapshot parts, and the checksum of a whole snapshot.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 
-/// A part of a snapshot; the next is sent once this one is taken in.
+/// A part of a snapshot. The next part is sent once this one has been stored.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotPart {
-    /// The shard, and the epoch under which it is sent.
+    /// The shard, and the epoch in which it is sent.
     pub(crate) at: ShardEpoch,
-    /// Names the snapshot among all of its sender; random.
+    /// A random id that distinguishes this snapshot from the sender's others.
     pub(crate) transfer: u64,
-    /// Counts the parts, from 0.
+    /// The sequence number of the part, starting at 0.
     pub(crate) number: u32,
-    /// Rows in the order of their keys, by what follows shard and generation in them.
+    /// Rows in key order. The keys omit the shard and generation prefix.
     pub(crate) rows: Vec<(Bytes, Bytes)>,
-    /// In the last part.
+    /// Present only in the last part.
     pub(crate) end: Option<SnapshotEnd>,
 }
 
-/// What a whole snapshot is checked by.
+/// The trailer that is used to verify a complete snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotEnd {
     /// The meta record.
     pub(crate) meta: Bytes,
-    /// How many rows there are beside it.
+    /// The number of rows, excluding the meta record.
     pub(crate) rows: u64,
-    /// Their crc32, lengths included.
+    /// The CRC-32 of the rows, including their lengths.
     pub(crate) digest: u32,
 }
 
-/// What became of a part; the text says why it was not taken in.
+/// The receiver's response to a part. The error says why the part was rejected.
 pub(crate) type PartVerdict = Result<(), String>;
 
-/// Sums up rows.
+/// A running checksum and count of rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RowDigest {
     hasher: crc32fast::Hasher,
@@ -41,8 +41,7 @@ pub(crate) struct RowDigest {
 }
 
 impl RowDigest {
-    /// Takes the next rows.
-    pub(crate) fn take(&mut self, rows: &[(Bytes, Bytes)]) {
+    pub(crate) fn update(&mut self, rows: &[(Bytes, Bytes)]) {
         for (key, value) in rows {
             self.hasher.update(&(key.len() as u64).to_le_bytes());
             self.hasher.update(key);
@@ -52,13 +51,13 @@ impl RowDigest {
         }
     }
 
-    /// Ends a snapshot with this meta record.
-    pub(crate) fn end(&self, meta: Bytes) -> SnapshotEnd {
+    /// Returns the trailer for the rows so far and this meta record.
+    pub(crate) fn finish(&self, meta: Bytes) -> SnapshotEnd {
         SnapshotEnd { meta, rows: self.rows, digest: self.hasher.clone().finalize() }
     }
 
-    /// Whether these are the rows that were sent.
-    pub(crate) fn is(&self, end: &SnapshotEnd) -> bool {
+    /// Returns whether the rows so far match the trailer.
+    pub(crate) fn matches(&self, end: &SnapshotEnd) -> bool {
         self.rows == end.rows && self.hasher.clone().finalize() == end.digest
     }
 }
@@ -68,23 +67,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_that_were_cut_moved_or_changed_do_not_add_up() {
+    fn digest_detects_altered_rows() {
         let row = |key: &'static str, value: &'static str| (Bytes::from(key), Bytes::from(value));
         let digest = |rows: &[(Bytes, Bytes)]| {
             let mut digest = RowDigest::default();
-            digest.take(rows);
+            digest.update(rows);
             digest
         };
         let rows = [row("a", "1"), row("b", "2")];
-        let end = digest(&rows).end(Bytes::new());
-        assert!(digest(&rows).is(&end));
+        let end = digest(&rows).finish(Bytes::new());
+        assert!(digest(&rows).matches(&end));
         for other in [
             &rows[..1],
             &[row("a", "1"), row("b", "3")],
             &[row("b", "2"), row("a", "1")],
             &[row("a1", ""), row("b", "2")],
         ] {
-            assert!(!digest(other).is(&end));
+            assert!(!digest(other).matches(&end));
         }
     }
 }

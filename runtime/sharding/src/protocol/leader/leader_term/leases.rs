@@ -1,4 +1,4 @@
-//! The leases that a leader grants, and those that it waits for.
+//! Grants leases, and waits for old owners' leases to expire.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use super::super::LeaderCommand;
 use super::{LeaderConfig, LeaderTerm};
 
 impl LeaderTerm {
-    /// Takes the bound on leases from the control log.
-    pub(in super::super) fn follow_bound(&mut self, now: Time, bound: LeaseBound) {
-        self.granting.follow(now, bound);
+    /// Updates the lease bound from the control log.
+    pub(in super::super) fn set_lease_bound(&mut self, now: Time, bound: LeaseBound) {
+        self.grantor.set_bound(now, bound);
     }
 
-    /// Grants a lease, if a quorum has lately heard this leader (rules 16 and 17).
+    /// Grants a lease if a quorum has recently acknowledged this leader (rules 16 and 17).
     pub(super) fn grant<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
@@ -28,20 +28,19 @@ impl LeaderTerm {
         (boot, number): (Boot, u64),
         commands: &mut Vec<LeaderCommand>,
     ) {
-        let lease = self.granting.lease(config.rules, now, &config.settings.timing);
+        let lease = self.grantor.lease(config.rules, now, &config.settings.timing);
         let Some(lease) = lease.filter(|_| config.is_member(from)) else { return };
         let proposal = control.newest_proposal();
-        self.nodes.grant(from, now, proposal, lease.at_most);
+        self.nodes.record_grant(from, now, proposal, lease.at_most);
         let ms = |lease: Duration| u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
-        let grant = match lease.said.map(ms) {
-            Some(lease_ms) => FromLeader::GrantFor { boot, number, proposal, lease_ms },
+        let grant = match lease.stated.map(ms) {
+            Some(lease_ms) => FromLeader::GrantWithLength { boot, number, proposal, lease_ms },
             None => FromLeader::Grant { boot, number, proposal },
         };
         commands.push(LeaderCommand::Send { to: from, message: grant });
     }
 
-    /// Whether the old owner has sealed this epoch or a newer one, or its lease has certainly expired (rule
-    /// 17).
+    /// Whether the old owner has sealed `epoch` or a newer one, or its lease has certainly expired (rule 17).
     pub(super) fn has_stopped<R: Rules>(
         &self,
         config: &LeaderConfig<R>,
@@ -49,21 +48,23 @@ impl LeaderTerm {
         old: NodeId,
         epoch: Epoch,
     ) -> bool {
-        let mine = self.nodes.is_out_before(old, now, epoch) || !config.rules.holds(Rule::WaitForLease);
-        let others = self.granting.others_are_over(now) || !config.rules.holds(Rule::WaitAfterElection);
-        self.nodes.through(old) >= epoch || (mine && others)
+        let own_expired =
+            self.nodes.leases_expired_before(old, now, epoch) || !config.rules.holds(Rule::WaitForLease);
+        let earlier_expired =
+            self.grantor.earlier_leases_expired(now) || !config.rules.holds(Rule::WaitAfterElection);
+        self.nodes.sealed_through(old) >= epoch || (own_expired && earlier_expired)
     }
 
-    /// Writes the bound that this leader needs to the control log, if it differs.
-    pub(super) fn bound_leases<R: Rules>(
+    /// Writes the lease bound that this leader needs to the control log, if it differs from the current one.
+    pub(super) fn write_lease_bound<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
         commands: &mut Vec<LeaderCommand>,
     ) {
-        if let Some(ms) = self.granting.wanted(config.rules, now, &config.settings.timing) {
-            let ticket = self.writing.ticket();
-            commands.push(LeaderCommand::BoundLeases { ticket, term: self.term, ms });
+        if let Some(ms) = self.grantor.bound_to_write(config.rules, now, &config.settings.timing) {
+            let write_id = self.writes.next_id();
+            commands.push(LeaderCommand::SetLeaseBound { write_id, term: self.term, ms });
         }
     }
 }

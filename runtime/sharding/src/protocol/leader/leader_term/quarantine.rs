@@ -1,7 +1,7 @@
-//! Puts members with repeated outages into quarantine, provided that most others are not in it.
+//! Quarantines members that have repeated outages, provided that most members stay out of quarantine.
 
 use crate::ids::NodeId;
-use crate::plan::{Member, Standing};
+use crate::plan::{Member, MemberStatus};
 
 use super::super::super::rules::Rules;
 use super::super::super::timing::Time;
@@ -10,60 +10,61 @@ use super::super::flaps::may_be_quarantined;
 use super::{LeaderConfig, LeaderTerm};
 
 impl<R: Rules> LeaderConfig<R> {
-    /// The members in quarantine.
     fn quarantined(&self) -> impl Iterator<Item = NodeId> {
         let members = self.members.iter();
-        let members = members.filter(|member| member.standing == Standing::Quarantined);
+        let members = members.filter(|member| member.status == MemberStatus::Quarantined);
         members.map(|member| member.replica.node)
     }
 
-    /// Whether the member should own nothing while another one can.
-    pub(super) fn is_kept_out(&self, node: NodeId) -> bool {
+    /// Whether the member should own shards only if no other member can.
+    pub(super) fn is_excluded(&self, node: NodeId) -> bool {
         let mut members = self.members.iter().filter(|member| member.replica.node == node);
-        members.any(|member| matches!(member.standing, Standing::Quarantined | Standing::Unfit))
+        members.any(|member| matches!(member.status, MemberStatus::Quarantined | MemberStatus::Ineligible))
     }
 }
 
 impl LeaderTerm {
-    /// Gives up moves towards members that are in quarantine.
-    pub(in super::super) fn see_quarantines<R: Rules>(&mut self, config: &LeaderConfig<R>) {
+    /// Aborts moves to quarantined members.
+    pub(in super::super) fn apply_quarantines<R: Rules>(&mut self, config: &LeaderConfig<R>) {
         self.flaps.retain(|node| config.is_member(node));
         for node in config.quarantined() {
-            self.moves.drop_towards(node);
-            self.orders.prune(|change| change.owner != node);
+            self.moves.abort_moves_to(node);
+            self.manual_plans.prune(|change| change.owner != node);
         }
-        self.outlook.stale = true;
+        self.last_scan.stale = true;
     }
 
     /// Counts outages, and requests a quarantine for members with too many.
-    pub(super) fn watch_flaps<R: Rules>(
+    pub(super) fn check_flaps<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
         commands: &mut Vec<LeaderCommand>,
     ) {
         let timing = &config.settings.timing;
-        let heard = self.granting.is_heard(now, timing);
+        let has_quorum = self.grantor.has_quorum(now, timing);
         let nodes = &self.nodes;
-        let is_silent = |node: NodeId| !nodes.is_live(node, now, timing);
-        self.flaps.tick(now, timing, heard, is_silent, |node| nodes.is_leaving(node));
-        config.quarantined().for_each(|node| self.flaps.forget(node));
-        for (node, outages) in self.flaps.too_many(now, config.flaps, timing) {
-            if !may_join_them(config, node) {
+        let is_unreachable = |node: NodeId| !nodes.is_live(node, now, timing);
+        self.flaps.tick(now, timing, has_quorum, is_unreachable, |node| nodes.is_leaving(node));
+        config.quarantined().for_each(|node| self.flaps.reset(node));
+        for (node, outages) in self.flaps.flapping_nodes(now, config.flaps, timing) {
+            if !may_quarantine(config, node) {
                 continue;
             }
-            self.flaps.asked(now, node);
-            let (ticket, window) = (self.writing.ticket(), config.flaps.window);
-            commands.push(LeaderCommand::Quarantine { ticket, node, outages, window });
+            self.flaps.record_request(now, node);
+            let (write_id, window) = (self.writes.next_id(), config.flaps.window);
+            commands.push(LeaderCommand::Quarantine { write_id, node, outages, window });
         }
     }
 }
 
-/// Whether the node may join those that are in quarantine.
-fn may_join_them<R: Rules>(config: &LeaderConfig<R>, node: NodeId) -> bool {
+/// Whether `node` may be quarantined in addition to the members that already are.
+fn may_quarantine<R: Rules>(config: &LeaderConfig<R>, node: NodeId) -> bool {
     let active = config.members.iter();
-    let active = active.filter(|member| !matches!(member.standing, Standing::Draining | Standing::Gone));
+    let active =
+        active.filter(|member| !matches!(member.status, MemberStatus::Draining | MemberStatus::Lost));
     let quarantined = config.quarantined().count();
-    let may_be_it = |member: &Member| member.replica.node == node && member.standing != Standing::Quarantined;
-    active.clone().any(may_be_it) && may_be_quarantined(quarantined + 1, active.count())
+    let is_candidate =
+        |member: &Member| member.replica.node == node && member.status != MemberStatus::Quarantined;
+    active.clone().any(is_candidate) && may_be_quarantined(quarantined + 1, active.count())
 }

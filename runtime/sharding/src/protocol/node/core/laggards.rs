@@ -1,33 +1,33 @@
-//! Replicas that are behind, as the owners of their shards see it.
+//! Reports the lagging replicas of the shards that this node owns.
 
 use std::collections::BTreeMap;
 
 use crate::ids::{NodeId, ShardId};
 
 use super::super::super::rules::Rules;
-use super::super::Laggard;
+use super::super::LaggingNode;
 use super::NodeCore;
 
-/// The most shards that are named for each node; the others are only counted.
-const NAMED_MAX: usize = 8;
+/// Maximum number of shards listed per node. Any others are only counted.
+const LISTED_MAX: usize = 8;
 
 impl<R: Rules> NodeCore<R> {
-    /// The nodes whose replicas are behind for shards that this node owns.
-    pub fn laggards(&self) -> Vec<Laggard> {
-        let mut laggards: BTreeMap<NodeId, Laggard> = BTreeMap::new();
-        for (number, shard) in self.shards.iter().enumerate() {
+    /// Returns the nodes that have lagging replicas of shards owned by this node.
+    pub fn laggards(&self) -> Vec<LaggingNode> {
+        let mut laggards: BTreeMap<NodeId, LaggingNode> = BTreeMap::new();
+        for (index, shard) in self.shards.iter().enumerate() {
             let Some(owner) = shard.owner() else { continue };
             for (node, entries) in owner.lagging(shard.replica().log()) {
-                let laggard = laggards.entry(node).or_insert_with(|| Laggard {
+                let laggard = laggards.entry(node).or_insert_with(|| LaggingNode {
                     node,
                     shards: 0,
-                    named: Vec::new(),
-                    entries_most: 0,
+                    sample: Vec::new(),
+                    lag_entries_max: 0,
                 });
                 laggard.shards += 1;
-                laggard.entries_most = laggard.entries_most.max(entries);
-                if laggard.named.len() < NAMED_MAX {
-                    laggard.named.push(ShardId(number as u32));
+                laggard.lag_entries_max = laggard.lag_entries_max.max(entries);
+                if laggard.sample.len() < LISTED_MAX {
+                    laggard.sample.push(ShardId(index as u32));
                 }
             }
         }

@@ -1,0 +1,50 @@
+//! Confirmation prompts for irreversible or surprising actions.
+
+use std::io::{self, IsTerminal};
+
+use anyhow::ensure;
+
+use super::output;
+
+/// Whether to prompt the user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PromptMode {
+    /// A user is at a terminal.
+    Interactive,
+    /// A script is running the command, or `--yes` was given.
+    NonInteractive,
+}
+
+impl PromptMode {
+    /// Determines the mode from the terminal and the `--yes` flag.
+    pub(super) fn detect(yes: bool) -> Self {
+        let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
+        if is_terminal && !yes { Self::Interactive } else { Self::NonInteractive }
+    }
+}
+
+/// Describes the consequences and asks for confirmation. Fails if the user declines.
+pub(super) fn confirm(consequences: &str) -> anyhow::Result<()> {
+    output::print_stderr(format!(
+        "{consequences}\nContinue? Type y or yes to confirm, or anything else to cancel:"
+    ));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    ensure!(is_yes(&answer), "cancelled; nothing was changed");
+    Ok(())
+}
+
+fn is_yes(answer: &str) -> bool {
+    matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_only_y_or_yes() {
+        assert!([("yes\n"), "Y", " YES "].into_iter().all(is_yes));
+        assert!(!["", "\n", "no", "yesterday", "y e s"].into_iter().any(is_yes));
+    }
+}

@@ -1,0 +1,299 @@
+//! Discovery rounds. An unjoined node polls for peers until enough are present, and then one of them proposes
+//! a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use shardloom_control::Member;
+use shardloom_protocol::envelope::{self, MessageKind};
+use shardloom_sharding::bootstrap::{Ballot, Proposer};
+use shardloom_sharding::ids::NodeId;
+use shardloom_transport::{JoinToken, PeerNet};
+use tokio::sync::{mpsc, oneshot};
+
+use super::DiscoveryConfig;
+use super::first_entries::FirstEntries;
+use super::messages::{DiscoveryRequest, DiscoveryRequestBody, DiscoveryResponse};
+use crate::ClusterError;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a token request, which the member forwards to its leader.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
+const ROUND_INTERVAL: Duration = Duration::from_millis(300);
+/// The node with the lowest ID proposes first. Other nodes propose after this many rounds without a result,
+/// because the first node may see fewer peers.
+const FALLBACK_ROUNDS: u32 = 10;
+
+pub(crate) enum DiscoveryOutcome {
+    /// A new cluster, with this node as an initial member.
+    New(FirstEntries),
+    /// An existing cluster at these addresses.
+    Existing(JoinToken, Vec<SocketAddr>),
+}
+
+/// A request to this node, and its reply channel.
+pub(super) type PendingRequest = (DiscoveryRequestBody, oneshot::Sender<DiscoveryResponse>);
+
+/// The responder, its address (`None` for this node), and its response.
+type NodeResponse = (NodeId, Option<SocketAddr>, DiscoveryResponse);
+
+/// Runs the discovery rounds.
+pub(super) struct DiscoveryRounds {
+    seeds: std::sync::Arc<shardloom_discovery::SeedResolver>,
+    expect: usize,
+    plan: super::BootstrapPlan,
+    me: NodeId,
+    net: PeerNet,
+    token: JoinToken,
+    /// Requests to this node, which are handled like those from peers.
+    local: mpsc::Sender<PendingRequest>,
+    last_logged: String,
+}
+
+/// The nodes that responded in one round.
+#[derive(Default)]
+struct RoundParticipants {
+    unjoined: BTreeMap<NodeId, Member>,
+    promised: Ballot,
+    /// The address of each node except this one.
+    addresses: BTreeMap<NodeId, SocketAddr>,
+}
+
+impl DiscoveryRounds {
+    pub(super) fn new(
+        discovery: &DiscoveryConfig,
+        me: NodeId,
+        net: PeerNet,
+        token: JoinToken,
+        own: mpsc::Sender<PendingRequest>,
+    ) -> DiscoveryRounds {
+        let DiscoveryConfig { seeds, expect, plan, .. } = discovery;
+        DiscoveryRounds {
+            seeds: seeds.clone(),
+            expect: *expect,
+            plan: *plan,
+            me,
+            net,
+            token,
+            local: own,
+            last_logged: String::new(),
+        }
+    }
+
+    /// Runs until a cluster is found or created.
+    pub(super) async fn run(mut self) -> Result<DiscoveryOutcome, ClusterError> {
+        let mut complete = 0;
+        loop {
+            let found = self.seeds.resolve().await;
+            let (responses, clones) = self.poll_peers(&found.addresses).await;
+            let mut present = RoundParticipants::default();
+            let chosen = responses.iter().find_map(|(.., answer)| match answer {
+                DiscoveryResponse::Chosen(entries) => {
+                    Some(entries).filter(|entries| entries.has_member(self.me))
+                }
+                _ => None,
+            });
+            if let Some(entries) = chosen {
+                return Ok(DiscoveryOutcome::New(entries.clone()));
+            }
+            for (node, at, answer) in responses {
+                match answer {
+                    DiscoveryResponse::Stranger(member, promised) => {
+                        present.promised = present.promised.max(promised);
+                        present.unjoined.insert(node, *member);
+                        present.addresses.extend(at.map(|at| (node, at)));
+                    }
+                    DiscoveryResponse::Member => {
+                        if let Some(outcome) = self.request_token(at, &found.addresses).await {
+                            return Ok(outcome);
+                        }
+                        // Never bootstrap while a cluster exists.
+                        present = RoundParticipants::default();
+                        break;
+                    }
+                    _ => {}
+                }
+            }
+            let count = present.unjoined.len();
+            let too_many = count >= 2 * self.expect;
+            complete = if count >= self.expect && !too_many { complete + 1 } else { 0 };
+            self.log_progress(&present, (&found.failed, &clones), too_many);
+            let first = present.unjoined.keys().next() == Some(&self.me);
+            if complete > 0
+                && (first || complete > FALLBACK_ROUNDS)
+                && let Some(entries) = self.propose(&present).await?
+            {
+                return Ok(DiscoveryOutcome::New(entries));
+            }
+            tokio::time::sleep(ROUND_INTERVAL).await;
+        }
+    }
+
+    /// Makes one attempt to bootstrap a cluster from the nodes present.
+    async fn propose(&self, present: &RoundParticipants) -> Result<Option<FirstEntries>, ClusterError> {
+        let ballot = Ballot { round: present.promised.round + 1, node: self.me };
+        let others: BTreeSet<SocketAddr> = present.addresses.values().copied().collect();
+        let mut proposal = Proposer::new(self.expect);
+        // Promise locally first, so that this node cannot reuse the ballot after a crash.
+        let Some(DiscoveryResponse::Promised(earlier)) =
+            self.send_to_self(DiscoveryRequestBody::Promise(ballot)).await
+        else {
+            return Ok(None);
+        };
+        proposal.record_promise(self.me, earlier);
+        for (node, _, answer) in self.send_to_others(&others, &DiscoveryRequestBody::Promise(ballot)).await {
+            if let DiscoveryResponse::Promised(earlier) = answer {
+                proposal.record_promise(node, earlier);
+            }
+        }
+        let own = FirstEntries::new(&self.plan, &present.unjoined)?;
+        let Some(entries) = proposal.value(|| own) else { return Ok(None) };
+        let mut chosen = false;
+        for (node, _, answer) in
+            self.send_to_all(&others, &DiscoveryRequestBody::Accept(ballot, entries.clone())).await
+        {
+            chosen |= matches!(answer, DiscoveryResponse::Done) && proposal.record_acceptance(node);
+        }
+        if !chosen {
+            return Ok(None);
+        }
+        tracing::info!(members = present.unjoined.len(), "bootstrapping a new cluster");
+        self.send_to_others(&others, &DiscoveryRequestBody::Chosen(entries.clone())).await;
+        // The chosen value may come from an earlier attempt without this node, which then joins instead.
+        Ok(Some(entries).filter(|entries| entries.has_member(self.me)))
+    }
+
+    async fn request_token(
+        &mut self,
+        at: Option<SocketAddr>,
+        all: &BTreeSet<SocketAddr>,
+    ) -> Option<DiscoveryOutcome> {
+        match self.send(at?, &DiscoveryRequestBody::Token, TOKEN_TIMEOUT).await?.1 {
+            DiscoveryResponse::Token(token) => {
+                Some(DiscoveryOutcome::Existing(token.parse().ok()?, all.iter().copied().collect()))
+            }
+            DiscoveryResponse::NotNow(reason) => {
+                self.log_if_changed(format!("found a cluster but cannot join it yet: {reason}"));
+                None
+            }
+            _ => None,
+        }
+    }
+
+    /// Logs what discovery is waiting for.
+    fn log_progress(
+        &mut self,
+        present: &RoundParticipants,
+        (failed, clones): (&[String], &[SocketAddr]),
+        too_many: bool,
+    ) {
+        let (count, expect) = (present.unjoined.len(), self.expect);
+        if count == 0 {
+            return;
+        }
+        let mut text = match too_many {
+            true => format!(
+                "found {count} unjoined nodes, which could form two clusters with --expect {expect}: restart \
+                 them with --expect {}",
+                count / 2 + 1
+            ),
+            false if count < expect => {
+                format!("found {count} of {expect} nodes; waiting for the others")
+            }
+            false => format!("found {count} nodes"),
+        };
+        if !failed.is_empty() && count < expect {
+            text = format!("{text}; lookup failed for {}", failed.join(", "));
+        }
+        if !clones.is_empty() && count < expect {
+            text = format!(
+                "too few nodes to form a cluster: the nodes at {clones:?} have the same ID as this node, so \
+                 they are clones of a machine that had already run it. On all but one machine, stop the \
+                 node, move its data directory away, and restart it"
+            );
+        }
+        self.log_if_changed(text);
+    }
+
+    fn log_if_changed(&mut self, text: String) {
+        if text != self.last_logged {
+            tracing::info!("{text}");
+            self.last_logged = text;
+        }
+    }
+
+    /// Sends `Hello` to all addresses. Also returns the addresses of clones, which have this node's ID but
+    /// different addresses.
+    async fn poll_peers(&self, all: &BTreeSet<SocketAddr>) -> (Vec<NodeResponse>, Vec<SocketAddr>) {
+        let (own, responses) = futures::join!(
+            self.send_to_self(DiscoveryRequestBody::Hello),
+            self.send_to_each(all, &DiscoveryRequestBody::Hello)
+        );
+        let (same_id, mut responses): (Vec<NodeResponse>, Vec<NodeResponse>) =
+            responses.into_iter().partition(|(node, ..)| *node == self.me);
+        let is_clone = |answer: &DiscoveryResponse| match (answer, &own) {
+            (DiscoveryResponse::Stranger(other, _), Some(DiscoveryResponse::Stranger(own, _))) => {
+                other.addresses != own.addresses
+            }
+            _ => false,
+        };
+        let clones =
+            same_id.iter().filter(|(.., answer)| is_clone(answer)).filter_map(|(_, at, _)| *at).collect();
+        responses.extend(own.map(|own| (self.me, None, own)));
+        (responses, clones)
+    }
+
+    /// Sends a request to this node and all others concurrently.
+    async fn send_to_all(
+        &self,
+        others: &BTreeSet<SocketAddr>,
+        request: &DiscoveryRequestBody,
+    ) -> Vec<NodeResponse> {
+        let (own, mut answers) =
+            futures::join!(self.send_to_self(request.clone()), self.send_to_others(others, request));
+        answers.extend(own.map(|own| (self.me, None, own)));
+        answers
+    }
+
+    async fn send_to_self(&self, request: DiscoveryRequestBody) -> Option<DiscoveryResponse> {
+        let (reply, answer) = oneshot::channel();
+        self.local.send((request, reply)).await.ok()?;
+        answer.await.ok()
+    }
+
+    async fn send_to_others(
+        &self,
+        others: &BTreeSet<SocketAddr>,
+        request: &DiscoveryRequestBody,
+    ) -> Vec<NodeResponse> {
+        // One of the addresses may be this node's own, and it has already responded.
+        self.send_to_each(others, request).await.into_iter().filter(|(node, ..)| *node != self.me).collect()
+    }
+
+    async fn send_to_each(
+        &self,
+        all: &BTreeSet<SocketAddr>,
+        request: &DiscoveryRequestBody,
+    ) -> Vec<NodeResponse> {
+        let answers = join_all(all.iter().map(|at| self.send(*at, request, RESPONSE_TIMEOUT))).await;
+        let answers = answers.into_iter().zip(all);
+        answers.filter_map(|(answer, at)| answer.map(|(node, answer)| (node, Some(*at), answer))).collect()
+    }
+
+    async fn send(
+        &self,
+        at: SocketAddr,
+        request: &DiscoveryRequestBody,
+        wait: Duration,
+    ) -> Option<(NodeId, DiscoveryResponse)> {
+        let message =
+            DiscoveryRequest { proof: self.token.secret().to_vec(), from: self.me, ask: request.clone() };
+        let body = envelope::encode(MessageKind::Discovery, &message).ok()?;
+        let result = self.net.join(at, &self.token, body, Instant::now() + wait).await;
+        let (node, body) =
+            result.inspect_err(|error| tracing::debug!(%at, %error, "discovery request failed")).ok()?;
+        Some((node, envelope::decode(MessageKind::DiscoveryReply, &body).ok()?))
+    }
+}

@@ -1,0 +1,115 @@
+//! This node's view of the cluster: the leader, unreachable members and unavailable shards. It is a hint for
+//! operators and routing. Only leases and the control log are authoritative.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use shardloom_sharding::ids::{NodeId, ShardId, Term};
+use shardloom_sharding::protocol::leader::MoveCounters;
+use shardloom_sharding::protocol::timing::Time;
+
+use crate::leadership::inputs::{LeaderUpdate, MovesSummary};
+
+/// This node's view of the cluster status.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterStatus {
+    /// The leader and its term.
+    pub leader: Option<(NodeId, Term)>,
+    /// The newest term that this node knows of.
+    pub term: Term,
+    /// Members whose lease has expired, according to the leader.
+    pub unreachable: BTreeSet<NodeId>,
+    /// The time at which this node learned that each member was unreachable.
+    pub unreachable_since: BTreeMap<NodeId, Time>,
+    /// The time since which this node has known no leader.
+    pub leaderless_since: Option<Time>,
+    /// Shards with too few live replicas.
+    pub unavailable: BTreeSet<ShardId>,
+    /// Members whose disk is full, according to the leader.
+    pub full: BTreeSet<NodeId>,
+    pub moves: Arc<MovesSummary>,
+    /// The time at which this node last observed a new leader.
+    pub elected: Option<Time>,
+    /// Outcome counters for the changes that this node made in its most recent term as leader.
+    pub counters: (Term, Arc<MoveCounters>),
+}
+
+/// The shared [`ClusterStatus`] of this node.
+#[derive(Debug, Default)]
+pub struct StatusCell {
+    current: Mutex<ClusterStatus>,
+    compiling: Mutex<BTreeMap<NodeId, Time>>,
+}
+
+/// How long a node counts as compiling after its last report. It reports every second.
+const COMPILING_TTL: Duration = Duration::from_secs(3);
+
+impl StatusCell {
+    /// Records that a member cannot run the deployed workloads yet. It should own no shards while other
+    /// members can.
+    pub fn record_compiling(&self, node: NodeId, now: Time) {
+        self.compiling.lock().unwrap_or_else(PoisonError::into_inner).insert(node, now);
+    }
+
+    /// Returns the members that recently reported that they are compiling.
+    pub fn compiling(&self, now: Time) -> BTreeSet<NodeId> {
+        let mut compiling = self.compiling.lock().unwrap_or_else(PoisonError::into_inner);
+        compiling.retain(|_, reported_at| now.since(*reported_at) < COMPILING_TTL);
+        compiling.keys().copied().collect()
+    }
+
+    /// Returns a copy of the current status.
+    pub fn read(&self) -> ClusterStatus {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Updates the term, and the leader if it has changed.
+    pub(crate) fn update_leader(&self, leader: Option<Option<(NodeId, Term)>>, term: u64, now: Time) {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.term = Term(term);
+        if current.leader.is_none() {
+            current.leaderless_since.get_or_insert(now);
+        }
+        let Some(leader) = leader else { return };
+        current.leaderless_since = leader.is_none().then_some(current.leaderless_since.unwrap_or(now));
+        if leader.is_some() && leader != current.leader {
+            current.elected = Some(now);
+        }
+        current.leader = leader;
+    }
+
+    /// Stores this node's leader counters. Returns whether they changed.
+    pub(crate) fn update_counters(&self, term: Term, counters: &MoveCounters) -> bool {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let changed = current.counters.0 != term || *current.counters.1 != *counters;
+        if changed {
+            current.counters = (term, Arc::new(counters.clone()));
+        }
+        changed
+    }
+
+    /// Applies an update from the leader. Returns whether the status changed.
+    pub(crate) fn apply_update(&self, from: NodeId, update: LeaderUpdate, now: Time) -> bool {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.leader != Some((from, update.term)) {
+            return false;
+        }
+        let unreachable: BTreeSet<NodeId> = update.silent.into_iter().collect();
+        current.unreachable_since.retain(|node, _| unreachable.contains(node));
+        for node in &unreachable {
+            current.unreachable_since.entry(*node).or_insert(now);
+        }
+        let unavailable = update.unavailable.into_iter().collect();
+        let full = update.full.into_iter().collect();
+        let changed = current.unreachable != unreachable
+            || current.unavailable != unavailable
+            || current.full != full
+            || *current.moves != update.moves;
+        current.full = full;
+        current.moves = Arc::new(update.moves);
+        current.unreachable = unreachable;
+        current.unavailable = unavailable;
+        changed
+    }
+}

@@ -1,0 +1,59 @@
+//! Failpoints that prolong transient states, for tests of the server on a real cluster.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::protocol::timing::Time;
+
+use super::ServingTable;
+
+/// The events that a test withholds from the server. Inactive outside tests.
+#[derive(Debug, Default)]
+pub(super) struct ServingFailpoints {
+    changes: AtomicBool,
+    /// The expiry time of the withheld lease.
+    lease: Mutex<Option<Time>>,
+}
+
+impl ServingFailpoints {
+    pub(super) fn withholds_changes(&self) -> bool {
+        self.changes.load(Ordering::SeqCst)
+    }
+
+    /// Applies a new lease, unless leases are withheld.
+    pub(super) fn update_lease(&self, until: Time, apply: impl FnOnce(Time)) {
+        match &mut *self.lease.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(withheld) => *withheld = until,
+            None => apply(until),
+        }
+    }
+}
+
+impl ServingTable {
+    /// For tests: holds a shard as for a handover, or releases it. The hold also ends when this node stops
+    /// serving the shard.
+    pub fn withhold_shard(&self, shard: ShardId, withheld: bool) {
+        self.hold(shard, withheld);
+        self.notify_changed();
+    }
+
+    /// For tests: makes the lease appear expired on this node while the leader keeps renewing it, or restores
+    /// it.
+    pub fn withhold_lease(&self, withheld: bool) {
+        let mut saved = self.failpoints.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        let until = saved.take().unwrap_or_else(|| self.lease_until());
+        *saved = withheld.then_some(until);
+        // Time 0 would mean that the node has never had a lease.
+        self.lease_until.store(if withheld { 1 } else { until.0 }, Ordering::SeqCst);
+        drop(saved);
+        self.notify_lease_change();
+    }
+
+    /// For tests: suppresses change notifications so that the server uses a stale view, or resumes them and
+    /// signals the missed changes.
+    pub fn withhold_changes(&self, withheld: bool) {
+        self.failpoints.changes.store(withheld, Ordering::SeqCst);
+        self.notify_changed();
+    }
+}

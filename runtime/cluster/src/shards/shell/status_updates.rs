@@ -1,0 +1,83 @@
+//! Broadcasts the leader's view of unreachable members, full disks and shard moves. Also logs stalls.
+
+use std::collections::BTreeMap;
+
+use shardloom_control::AbsenceReason;
+use shardloom_protocol::envelope::{self, MessageKind};
+use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::protocol::timing::Time;
+use shardloom_transport::TrafficClass;
+
+use super::Shell;
+use crate::leadership::inputs::{LeaderUpdate, MovesSummary};
+
+impl Shell {
+    /// Broadcasts a status update if this node is the leader and an update is due.
+    pub(super) fn publish_status(&mut self, now: Time) {
+        let leader = &self.parts.leader;
+        let members = leader.members().iter().map(|member| member.replica.node);
+        let (mut unreachable, mut full) = (Vec::new(), Vec::new());
+        for node in members {
+            if !leader.is_live(now, node) {
+                unreachable.push(node);
+            } else if leader.is_full(node) {
+                full.push(node);
+            }
+        }
+        let moves = || MovesSummary::new(leader.moves(now));
+        if let Some(update) = self.parts.driver.poll_update((unreachable, full), moves, now) {
+            self.broadcast_update(update);
+        }
+        if let Some((term, counters)) = self.parts.leader.move_counters()
+            && self.parts.status.update_counters(term, counters)
+        {
+            self.parts.serving.notify_changed();
+        }
+    }
+
+    /// Returns the members that the leader does not rely on, with the reason for each.
+    pub(super) fn absent_members(&self) -> BTreeMap<NodeId, AbsenceReason> {
+        let (leader, now) = (&self.parts.leader, crate::clock::now());
+        let members = leader.members().iter().map(|member| member.replica.node);
+        let absence = |node: NodeId| {
+            if !leader.is_live(now, node) {
+                Some((node, AbsenceReason::Silent))
+            } else if leader.is_leaving(node) {
+                Some((node, AbsenceReason::Leaving))
+            } else {
+                leader.is_full(node).then_some((node, AbsenceReason::Full))
+            }
+        };
+        members.filter_map(absence).collect()
+    }
+
+    /// Logs the start and the end of a stall. The other nodes only see that renewals have stopped.
+    pub(super) fn log_stall(&mut self, now: Time) {
+        let stall = self.parts.node.stall(now);
+        if std::mem::replace(&mut self.stall, stall) == stall {
+            return;
+        }
+        match stall {
+            Some(cause) => {
+                tracing::warn!(%cause, "node is stalled and has stopped renewing its lease; check its disk")
+            }
+            None => tracing::info!("node is no longer stalled and has resumed renewing its lease"),
+        }
+    }
+
+    fn broadcast_update(&mut self, update: LeaderUpdate) {
+        let members: Vec<NodeId> = {
+            let applied = self.parts.applied.read();
+            applied.control.as_ref().map(|c| c.members.keys().copied().collect()).unwrap_or_default()
+        };
+        self.parts.outbox.retain(|node| members.contains(&node));
+        if let Ok(body) = envelope::encode(MessageKind::MemberStatus, &update) {
+            for node in members.into_iter().filter(|node| *node != self.parts.me) {
+                self.parts.outbox.post(node, TrafficClass::Control, body.clone());
+            }
+        }
+        if self.parts.status.apply_update(self.parts.me, update, crate::clock::now()) {
+            self.parts.serving.notify_changed();
+        }
+    }
+}

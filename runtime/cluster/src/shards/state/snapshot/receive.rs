@@ -1,0 +1,164 @@
+//! Receives snapshots. Each is written to its own copy, and the protocol decides whether to activate that
+//! copy.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
+use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_sharding::protocol::messages::ShardEpoch;
+use shardloom_store::{Record, Wal};
+use tokio::sync::mpsc;
+
+use super::super::db::StateDb;
+use super::super::flusher::StateEvent;
+use super::super::keys::StateCopy;
+use super::super::limits::{INCOMING_SNAPSHOTS_MAX, INCOMING_UNSYNCED_BYTES_MAX};
+use super::super::meta::ShardMeta;
+use super::super::unflushed::Unflushed;
+use super::part::{PartVerdict, RowDigest, SnapshotEnd, SnapshotPart};
+use crate::blocking::blocking;
+use crate::slots;
+
+/// A snapshot is abandoned if no part arrives for this long. The sender's timeout for a part is at most half
+/// of this.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The copy that a snapshot is written to. If it is dropped before it is complete, its rows are deleted.
+#[derive(Debug)]
+struct SideCopy {
+    copy: StateCopy,
+    unflushed: Option<Arc<Unflushed>>,
+}
+
+impl Drop for SideCopy {
+    fn drop(&mut self) {
+        if let Some(unflushed) = self.unflushed.take() {
+            unflushed.delete([self.copy]);
+        }
+    }
+}
+
+#[derive(Debug)]
+struct IncomingSnapshot {
+    from: NodeId,
+    at: ShardEpoch,
+    transfer: u64,
+    /// The number of the next expected part.
+    next: u32,
+    digest: RowDigest,
+    last_part_at: Instant,
+    /// The bytes received since this snapshot last synced the database.
+    unsynced_bytes: usize,
+    side: SideCopy,
+}
+
+/// Receives snapshots, and tracks those in progress.
+#[derive(Debug)]
+pub(crate) struct SnapshotReceiver {
+    pub(crate) db: Arc<StateDb>,
+    pub(crate) wal: Wal,
+    pub(crate) unflushed: Arc<Unflushed>,
+    pub(crate) events: mpsc::Sender<StateEvent>,
+    incoming: Mutex<BTreeMap<ShardId, IncomingSnapshot>>,
+}
+
+impl SnapshotReceiver {
+    pub(crate) fn new(
+        db: Arc<StateDb>,
+        wal: Wal,
+        unflushed: Arc<Unflushed>,
+        events: mpsc::Sender<StateEvent>,
+    ) -> SnapshotReceiver {
+        SnapshotReceiver { db, wal, unflushed, events, incoming: Mutex::default() }
+    }
+
+    fn incoming(&self) -> MutexGuard<'_, BTreeMap<ShardId, IncomingSnapshot>> {
+        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stores a snapshot part, and returns the encoded verdict.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped before it completes, the snapshot is discarded.
+    pub(crate) async fn handle_request(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+        let part: SnapshotPart = envelope::decode(MessageKind::Snapshot, body)?;
+        let verdict: PartVerdict = self.store_part(from, part).await;
+        envelope::encode(MessageKind::SnapshotReply, &verdict)
+    }
+
+    async fn store_part(&self, from: NodeId, part: SnapshotPart) -> PartVerdict {
+        // The snapshot is out of the table in the meantime, so no other part of it is stored concurrently.
+        let mut snapshot = self.take_or_start(from, &part)?;
+        snapshot.digest.update(&part.rows);
+        snapshot.unsynced_bytes +=
+            part.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+        let sync = snapshot.unsynced_bytes >= INCOMING_UNSYNCED_BYTES_MAX;
+        if sync {
+            snapshot.unsynced_bytes = 0;
+        }
+        let (db, copy, rows) = (self.db.clone(), snapshot.side.copy, part.rows);
+        let stored = blocking(move || {
+            db.write_snapshot_rows(copy, rows)?;
+            if sync { db.checkpoint().map(drop) } else { Ok(()) }
+        });
+        stored.await.map_err(|error| error.to_string())?;
+        match part.end {
+            Some(end) => self.finish(snapshot, end).await,
+            None => {
+                snapshot.next += 1;
+                snapshot.last_part_at = Instant::now();
+                self.incoming().insert(part.at.shard, snapshot);
+                Ok(())
+            }
+        }
+    }
+
+    fn take_or_start(&self, from: NodeId, part: &SnapshotPart) -> Result<IncomingSnapshot, String> {
+        let mut incoming = self.incoming();
+        let old = incoming.remove(&part.at.shard);
+        if part.number > 0 {
+            let next = |snapshot: &IncomingSnapshot| {
+                (snapshot.from, snapshot.at, snapshot.transfer, snapshot.next)
+                    == (from, part.at, part.transfer, part.number)
+            };
+            return old.filter(next).ok_or_else(|| "snapshot part arrived out of order".to_owned());
+        }
+        incoming.retain(|_, snapshot| snapshot.last_part_at.elapsed() < IDLE_TIMEOUT);
+        if incoming.len() >= INCOMING_SNAPSHOTS_MAX {
+            return Err("too many incoming snapshots".to_owned());
+        }
+        if self.db.space().is_full() {
+            return Err("the receiver's disk is full, so it cannot accept new replicas".to_owned());
+        }
+        let copy = self.db.allocate_copy(part.at.shard);
+        Ok(IncomingSnapshot {
+            from,
+            at: part.at,
+            transfer: part.transfer,
+            next: 0,
+            digest: RowDigest::default(),
+            last_part_at: Instant::now(),
+            unsynced_bytes: 0,
+            side: SideCopy { copy, unflushed: Some(self.unflushed.clone()) },
+        })
+    }
+
+    async fn finish(&self, mut snapshot: IncomingSnapshot, end: SnapshotEnd) -> PartVerdict {
+        let meta = ShardMeta::decode(&end.meta).filter(|_| snapshot.digest.matches(&end));
+        let meta = meta.ok_or_else(|| "the received snapshot failed verification".to_owned())?;
+        let (db, copy, base) = (self.db.clone(), snapshot.side.copy, meta.applied);
+        let checkpoints = blocking(move || db.finish_snapshot(copy, meta)).await;
+        let value = checkpoints.map_err(|error| error.to_string())?.to_le_bytes();
+        let record = Record::Set { slot: slots::STATE_CHECKPOINTS, value: Bytes::copy_from_slice(&value) };
+        self.wal.submit(vec![record]).await.map_err(|error| error.to_string())?;
+        // From here on, the protocol decides whether the copy is used or deleted.
+        snapshot.side.unflushed = None;
+        let event =
+            StateEvent::Arrived { from: snapshot.from, at: snapshot.at, base, snapshot: copy.snapshot_id() };
+        self.events.send(event).await.map_err(|_| "the node is shutting down".to_owned())
+    }
+}

@@ -1,0 +1,200 @@
+//! Starts this node's Raft group, from the log and snapshot on disk up to an applied state.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+
+use openraft::Vote;
+use openraft::storage::RaftLogStorage;
+use shardloom_sharding::ids::NodeId;
+use shardloom_store::Wal;
+use tokio::sync::mpsc;
+
+use super::ClusterOptions;
+use crate::ClusterError;
+use crate::boots::BootTracker;
+use crate::clock;
+use crate::control_log::builds::BuildFetcher;
+use crate::control_log::limits::Quota;
+use crate::control_log::writer::ControlWriter;
+use crate::formats::{FormatMark, OutdatedSignal};
+use crate::nodes::peers::Peers;
+use crate::raft::voting_right::VotingRight;
+use crate::raft::{
+    AckTracker, AppliedEvent, HeartbeatLedger, LogId, LogStore, Raft, RaftClientFactory, RaftServer,
+    SharedAppliedState, SnapshotStore, StateMachine, WritePause,
+};
+
+/// Maximum number of applied batches queued for the shell. A slow shell slows down the state machine.
+const EVENTS_MAX: usize = 256;
+
+/// This node's running Raft instance and its components.
+pub(super) struct RaftGroup {
+    pub(super) raft: Raft,
+    pub(super) applied: Arc<SharedAppliedState>,
+    pub(super) events: mpsc::Receiver<AppliedEvent>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) ledger: Arc<HeartbeatLedger>,
+    pub(super) acknowledged: Arc<AckTracker>,
+    pub(super) pause: WritePause,
+    pub(super) boots: Arc<BootTracker>,
+    pub(super) builds: Arc<BuildFetcher>,
+    pub(super) outdated: Arc<OutdatedSignal>,
+    pub(super) quota: Arc<Quota>,
+    /// The index of the last control log entry that was on disk at startup.
+    pub(super) startup_log_index: u64,
+}
+
+impl RaftGroup {
+    pub(super) fn writer(&self) -> ControlWriter {
+        let raft = (self.raft.clone(), self.pause.clone());
+        let (applied, builds, ledger) = (self.applied.clone(), self.builds.clone(), self.ledger.clone());
+        ControlWriter::new(raft, self.peers.clone(), applied, builds, ledger, self.quota.clone())
+    }
+
+    /// Returns the handler for Raft requests from other members.
+    pub(super) fn raft_server(
+        &self,
+        voting_right: Arc<VotingRight>,
+        snapshots: Arc<SnapshotStore>,
+    ) -> RaftServer {
+        let (raft, ledger, outdated) = (self.raft.clone(), self.ledger.clone(), self.outdated.clone());
+        RaftServer { raft, voting_right, ledger, snapshots, outdated, applied: self.applied.clone() }
+    }
+}
+
+/// Starts this node's Raft instance. Fails if the data on disk is damaged or from a newer build.
+pub(super) async fn start_raft_group(
+    options: &ClusterOptions,
+    node: NodeId,
+    wal: &Wal,
+    (snapshots, mark): (&Arc<SnapshotStore>, FormatMark),
+    peers: Arc<Peers>,
+    voting_right: &VotingRight,
+) -> Result<RaftGroup, ClusterError> {
+    let raft_error = |error: &dyn std::fmt::Display| ClusterError::Raft { reason: error.to_string() };
+    let (sender, mut events) = mpsc::channel(EVENTS_MAX);
+    let outdated = Arc::new(OutdatedSignal::default());
+    let machine = StateMachine::open(snapshots.clone(), sender, mark, outdated.clone())?;
+    let applied = machine.applied();
+    let ledger = Arc::new(HeartbeatLedger::new(node, clock::now()));
+    let acknowledged = Arc::new(AckTracker::new(applied.clone()));
+    let network = RaftClientFactory::new(peers.clone(), ledger.clone(), acknowledged.clone());
+    let mut config = options.raft.config().map_err(|error| raft_error(&error))?;
+    config.enable_elect = voting_right.is_held();
+    let mut log = LogStore::new(wal.clone(), outdated.clone())
+        .with_ledger(ledger.clone())
+        .with_snapshots(snapshots.clone());
+    let old = log.get_log_state().await.map_err(|error| raft_error(&error))?;
+    let startup_log_index = old.last_log_id.map_or(0, |last| last.index);
+    let mut starting = pin!(Raft::new(node, Arc::new(config), network, log, machine));
+    let raft = loop {
+        tokio::select! {
+            raft = &mut starting => break raft,
+            // Raft applies its whole log first, and would block on a full event channel. The events can be
+            // dropped, because the shell starts from the resulting state.
+            Some(_) = events.recv() => {}
+        }
+    };
+    let raft =
+        raft.map_err(|error| outdated.get().map_or_else(|| raft_error(&error), ClusterError::Newer))?;
+    let boots = Arc::new(BootTracker::new(options.timing.lease));
+    let builds = Arc::new(BuildFetcher::new(peers.clone(), applied.clone()));
+    let pause = WritePause::default();
+    let quota = Arc::new(Quota::new(options.limits, applied.clone()));
+    Ok(RaftGroup {
+        raft,
+        applied,
+        events,
+        peers,
+        ledger,
+        acknowledged,
+        pause,
+        boots,
+        builds,
+        outdated,
+        quota,
+        startup_log_index,
+    })
+}
+
+/// Returns the last entry of the Raft log. Fails if the log is damaged.
+pub(super) async fn log_end(wal: &Wal) -> Result<Option<LogId>, ClusterError> {
+    let state = LogStore::new(wal.clone(), Arc::default()).get_log_state().await;
+    Ok(state.map_err(|error| ClusterError::Raft { reason: error.to_string() })?.last_log_id)
+}
+
+/// Makes a readmitted node, which has lost its vote record, follow the leader that readmitted it. The vote is
+/// durable when this returns.
+pub(super) async fn adopt_vote(wal: &Wal, vote: Vote<NodeId>) -> Result<(), ClusterError> {
+    let mut log = LogStore::new(wal.clone(), Arc::default());
+    let failed = |error: openraft::StorageError<NodeId>| ClusterError::Raft { reason: error.to_string() };
+    let known = log.read_vote().await.map_err(failed)?;
+    if known.is_none_or(|known| known < vote) {
+        log.save_vote(&vote).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Waits until this node has the control state, and returns the shard count. An operator may have to add a
+/// new node first. Fails if this build is too old for the cluster.
+pub(super) async fn wait_for_state(
+    group: &mut RaftGroup,
+    peers: &Peers,
+    node: NodeId,
+) -> Result<u32, ClusterError> {
+    let mut logged = false;
+    loop {
+        {
+            let applied = group.applied.read();
+            if let Some(state) = &applied.control {
+                let addresses = state.members.values();
+                let addresses: BTreeMap<NodeId, String> =
+                    addresses.map(|m| (m.node, m.addresses.peer.clone())).collect();
+                drop(applied);
+                peers.set_members(&addresses);
+                let applied = group.applied.read();
+                if let Some(state) = &applied.control {
+                    return Ok(state.founding.shard_count);
+                }
+            }
+        }
+        if !logged {
+            tracing::info!(
+                %node,
+                "waiting for the Raft log; if the cluster uses --join-policy manual, run `shardloom node add \
+                 {node}`"
+            );
+            logged = true;
+        }
+        // The state machine sends an event for each applied batch. Dropping them is safe, because the shell
+        // starts from the whole state.
+        let logged = tokio::select! {
+            event = group.events.recv() => event,
+            newer = group.outdated.wait() => return Err(newer.into()),
+        };
+        if logged.is_none() {
+            return Err(group.outdated.wait().await.into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_store::WalOptions;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn adopted_vote_never_goes_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let (wal, _) = Wal::open(dir.path(), WalOptions::default()).unwrap();
+        let (leader, earlier) = (Vote::new_committed(3, NodeId(7)), Vote::new_committed(2, NodeId(8)));
+        for vote in [leader, earlier] {
+            adopt_vote(&wal, vote).await.unwrap();
+            let known = LogStore::new(wal.clone(), Arc::default()).read_vote().await.unwrap();
+            assert_eq!(known, Some(leader));
+        }
+        wal.close().unwrap();
+    }
+}

@@ -1,0 +1,52 @@
+//! Adds or drains a node, at an operator's request.
+
+use serde::{Deserialize, Serialize};
+use shardloom_sharding::ids::NodeId;
+
+use crate::events::Event;
+use crate::level::FormatLevel;
+use crate::member::MembershipState;
+use crate::members::MEMBER_CHECKS_SINCE;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::state::ControlState;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMemberStatus {
+    pub node: NodeId,
+    /// The new status.
+    pub standing: MembershipState,
+}
+
+impl Operation for SetMemberStatus {
+    fn level(&self) -> FormatLevel {
+        self.standing.level()
+    }
+
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        entry: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let SetMemberStatus { node, standing } = *self;
+        let before = state.member_mut(node)?.standing;
+        if state.level() >= MEMBER_CHECKS_SINCE && standing == MembershipState::Draining {
+            if before == MembershipState::Pending {
+                return Err(ControlRejection::NotAdded { node });
+            }
+            state.check_other_active_member(node)?;
+        }
+        state.member_mut(node)?.standing = standing;
+        state.record_event(entry.index, Event::MemberStanding { node, standing });
+        Ok(ControlOutcome::Done)
+    }
+
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        let node = self.node;
+        plain_summary(match self.standing {
+            MembershipState::Active => format!("add node {node}"),
+            MembershipState::Draining => format!("drain node {node}"),
+            MembershipState::Pending => format!("mark node {node} as pending"),
+        })
+    }
+}

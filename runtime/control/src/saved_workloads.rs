@@ -1,0 +1,55 @@
+//! Converts workloads to the form in which a backup saves them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shardloom_protocol::saved::{SavedCanary, SavedName, SavedVersion, SavedWorkload, UndeployedWorkload};
+
+use crate::exclusions::Labels;
+use crate::state::ControlState;
+use crate::versions::{Workload, WorkloadVersion};
+
+impl ControlState {
+    /// Returns the metadata that a backup saves for each workload name.
+    pub fn saved_names(&self) -> BTreeMap<String, SavedName> {
+        let labels = |name: &String| self.later.exclusions.required_by(name).cloned().unwrap_or_default();
+        let deployed = self
+            .workloads
+            .iter()
+            .map(|(name, workload)| (name.clone(), SavedName::Deployed(workload.to_saved(labels(name)))));
+        let undeployed = self.left_by.iter().map(|(name, function)| {
+            let newest = self.retired.get(name).copied().unwrap_or(0);
+            let key_from = self.level_3.keys_left_by.get(name).cloned();
+            let undeployed = UndeployedWorkload { newest, shard_function: *function, key_from };
+            (name.clone(), SavedName::undeployed(undeployed, self.undeployed_scope(name)))
+        });
+        let converting = self.admin_operations.converting();
+        let converting =
+            converting.map(|(name, original)| (name.clone(), SavedName::Deployed(original.clone())));
+        undeployed.chain(converting).chain(deployed).collect()
+    }
+}
+
+impl Workload {
+    /// Converts the workload to its saved form. Control log indexes are omitted, because they are meaningless
+    /// in another cluster.
+    pub(crate) fn to_saved(&self, require_labels: Labels) -> SavedWorkload {
+        let version = |retained: Arc<WorkloadVersion>| SavedVersion {
+            version: retained.version,
+            before: retained.before,
+            spec: retained.spec.clone(),
+        };
+        let canary = self.canary.as_ref().map(|canary| SavedCanary {
+            version: canary.tried.version,
+            share: canary.share,
+            shards: canary.shards.clone(),
+        });
+        SavedWorkload {
+            current: self.current.version,
+            newest: self.newest,
+            versions: self.retained_versions().into_iter().map(version).collect(),
+            canary,
+            require_labels,
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Enforces a guest's CPU time limit and the request deadline.
+//!
+//! A running guest is checked on each clock tick. The check adds up its CPU time, compares that with the
+//! limit, and yields the thread. After a while it also gives up the guest's time slice. Almost all calls
+//! finish before their first tick and never read a clock.
+//!
+//! A guest releases its thread on ticks and whenever it waits for the host, and it may resume on another
+//! thread. Time used by other tasks must not be charged to it, so calls are polled through
+//! [`CpuClock::measure`], which tracks when the call is on a thread.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use rustix::time::{ClockId, clock_gettime};
+use wasmtime::UpdateDeadline;
+
+use crate::scheduler::TimeSlice;
+use crate::stop::TimeoutKind;
+
+/// The CPU time that a call may use without a time slice. Ticks follow the wall clock, so on a busy machine
+/// even the shortest call may see one, and it must not queue behind CPU-bound calls.
+const SHORT_CALL_MAX: Duration = Duration::from_millis(5);
+
+/// Enforces the time limits of the current call.
+#[derive(Debug)]
+pub(crate) struct TimeLimiter {
+    run_max: Duration,
+    deadline: Option<Instant>,
+    clock: CpuClock,
+    expired: Option<TimeoutKind>,
+}
+
+/// The CPU time that a call has used. Clones share state.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CpuClock(Arc<CpuClockState>);
+
+#[derive(Debug, Default)]
+struct CpuClockState {
+    /// The call's CPU time so far, excluding the time before its first tick.
+    used_ns: AtomicU64,
+    /// The thread CPU time up to which `used_ns` has been updated, or 0 before the first tick.
+    last_sample_ns: AtomicU64,
+    /// Whether the call has met its deadline, which then no longer applies.
+    deadline_lifted: AtomicBool,
+    /// Whether the call has run long enough to need time slices.
+    cpu_bound: AtomicBool,
+    time_slice: TimeSlice,
+}
+
+impl TimeLimiter {
+    pub(crate) fn new(run_max: Duration) -> TimeLimiter {
+        TimeLimiter { run_max, deadline: None, clock: CpuClock::default(), expired: None }
+    }
+
+    /// Starts timing a call. The call must be polled through the returned clock.
+    pub(crate) fn start(&mut self, deadline: Option<Instant>) -> CpuClock {
+        self.deadline = deadline;
+        self.expired = None;
+        self.clock.reset();
+        self.clock.clone()
+    }
+
+    pub(crate) fn clock(&self) -> CpuClock {
+        self.clock.clone()
+    }
+
+    /// Returns the limit that the current call exceeded, if any.
+    pub(crate) fn expired(&self) -> Option<TimeoutKind> {
+        self.expired
+    }
+
+    /// Interrupts the call or makes it yield. Runs on the guest's thread on each tick.
+    pub(crate) fn tick(&mut self) -> wasmtime::Result<UpdateDeadline> {
+        let used = self.clock.usage_at_tick();
+        if used >= self.run_max {
+            return self
+                .expire(TimeoutKind::RunTime(u32::try_from(self.run_max.as_millis()).unwrap_or(u32::MAX)));
+        }
+        let deadline = self.deadline.filter(|_| !self.clock.0.deadline_lifted.load(Ordering::Relaxed));
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            return self.expire(TimeoutKind::Deadline);
+        }
+        if used < SHORT_CALL_MAX {
+            return Ok(UpdateDeadline::YieldCustom(1, Box::pin(tokio::task::yield_now())));
+        }
+        let state = Arc::clone(&self.clock.0);
+        state.cpu_bound.store(true, Ordering::Relaxed);
+        Ok(UpdateDeadline::YieldCustom(1, Box::pin(async move { state.time_slice.yield_now().await })))
+    }
+
+    fn expire(&mut self, kind: TimeoutKind) -> wasmtime::Result<UpdateDeadline> {
+        self.expired = Some(kind);
+        Ok(UpdateDeadline::Interrupt)
+    }
+}
+
+impl CpuClock {
+    /// Polls `call` and measures the CPU time that it uses.
+    pub(crate) async fn measure<F: Future>(self, call: F) -> F::Output {
+        let mut call = pin!(call);
+        poll_fn(|context| {
+            self.resume();
+            let polled = call.as_mut().poll(context);
+            self.suspend();
+            polled
+        })
+        .await
+    }
+
+    /// Removes the deadline, once the call has produced the result that its caller was waiting for.
+    pub(crate) fn lift_deadline(&self) {
+        self.0.deadline_lifted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_cpu_bound(&self) -> bool {
+        self.0.cpu_bound.load(Ordering::Relaxed)
+    }
+
+    /// Resets the call's CPU time to zero.
+    pub(crate) fn reset_usage(&self) {
+        self.0.used_ns.store(0, Ordering::Relaxed);
+    }
+
+    fn reset(&self) {
+        self.0.deadline_lifted.store(false, Ordering::Relaxed);
+        self.0.cpu_bound.store(false, Ordering::Relaxed);
+        self.0.used_ns.store(0, Ordering::Relaxed);
+        self.0.last_sample_ns.store(0, Ordering::Relaxed);
+        self.0.time_slice.reset();
+    }
+
+    /// Marks the call as running on this thread. The thread's earlier CPU time is not charged to it.
+    fn resume(&self) {
+        if self.0.last_sample_ns.load(Ordering::Relaxed) != 0 {
+            self.0.last_sample_ns.store(thread_time_ns(), Ordering::Relaxed);
+        }
+    }
+
+    /// Marks the call as having released the thread or finished.
+    fn suspend(&self) {
+        if self.0.last_sample_ns.load(Ordering::Relaxed) != 0 {
+            self.sample();
+            self.0.time_slice.suspend();
+        }
+    }
+
+    /// Returns the call's CPU time so far. Measurement starts at the first tick.
+    fn usage_at_tick(&self) -> Duration {
+        self.sample();
+        Duration::from_nanos(self.0.used_ns.load(Ordering::Relaxed))
+    }
+
+    /// Adds the CPU time since the last sample. The call runs on one thread at a time, so there is no race.
+    fn sample(&self) {
+        let now = thread_time_ns();
+        let previous = self.0.last_sample_ns.swap(now, Ordering::Relaxed);
+        if previous != 0 {
+            self.0.used_ns.fetch_add(now.saturating_sub(previous), Ordering::Relaxed);
+        }
+    }
+}
+
+/// Returns the CPU time that the current thread has used.
+fn thread_time_ns() -> u64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    let ns = Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0)).as_nanos();
+    // A `u64` holds 584 years of nanoseconds.
+    u64::try_from(ns).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    const RUN_MAX: Duration = Duration::from_millis(100);
+
+    /// Busy-loops for the given CPU time.
+    fn burn(time: Duration) {
+        let end = thread_time_ns() + u64::try_from(time.as_nanos()).unwrap();
+        while thread_time_ns() < end {}
+    }
+
+    fn poll<T>(call: &mut Pin<Box<impl Future<Output = T>>>) -> Poll<T> {
+        call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    /// Returns `Pending` once, like an import that waits for the host.
+    async fn wait() {
+        let mut waited = false;
+        poll_fn(|_| if std::mem::replace(&mut waited, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    #[test]
+    fn ignores_earlier_time_of_new_thread() {
+        let mut limiter = TimeLimiter::new(RUN_MAX);
+        let clock = limiter.start(None);
+        let mut call = Box::pin(clock.measure(async move {
+            limiter.tick().unwrap();
+            wait().await;
+            limiter.tick().unwrap();
+            limiter.expired()
+        }));
+        assert!(poll(&mut call).is_pending());
+        let other = std::thread::spawn(move || {
+            burn(RUN_MAX * 2);
+            poll(&mut call)
+        });
+        assert_eq!(other.join().unwrap(), Poll::Ready(None));
+    }
+
+    #[test]
+    fn ignores_time_of_other_tasks() {
+        let mut limiter = TimeLimiter::new(RUN_MAX);
+        let clock = limiter.start(None);
+        let mut call = Box::pin(clock.measure(async move {
+            limiter.tick().unwrap();
+            wait().await;
+            limiter.tick().unwrap();
+            limiter.expired()
+        }));
+        assert!(poll(&mut call).is_pending());
+        burn(RUN_MAX * 2);
+        assert_eq!(poll(&mut call), Poll::Ready(None));
+    }
+
+    #[test]
+    fn accumulates_time_across_waits() {
+        let mut limiter = TimeLimiter::new(RUN_MAX);
+        let clock = limiter.start(None);
+        let mut call = Box::pin(clock.measure(async move {
+            limiter.tick().unwrap();
+            for _ in 0..3 {
+                burn(RUN_MAX / 2);
+                wait().await;
+            }
+            limiter.tick().unwrap();
+            limiter.expired()
+        }));
+        let expired = loop {
+            if let Poll::Ready(expired) = poll(&mut call) {
+                break expired;
+            }
+        };
+        assert!(matches!(expired, Some(TimeoutKind::RunTime(100))), "{expired:?}");
+    }
+}

@@ -1,0 +1,54 @@
+//! `shardloom:shard/feed`: publishes the current call's events to [subscribers](shardloom_objects::feed).
+
+use shardloom_objects::feed::{check_ephemeral_event, check_feed_key};
+use shardloom_objects::limits::Rejection;
+use shardloom_protocol::live::{FeedEntry, FeedEvent, ObjectName};
+
+use crate::bindings::shard_handler::shardloom::shard::feed as wit;
+use crate::guest::Guest;
+use crate::transaction_slot::TransactionClosed;
+use wit::FeedError;
+
+type FeedResult = wasmtime::Result<Result<(), FeedError>>;
+
+impl wit::Host for Guest {
+    fn publish(&mut self, topic: String, data: String) -> FeedResult {
+        self.stage_feed_entry("publish", FeedEntry::Event(FeedEvent { topic, data }))
+    }
+
+    fn recheck(&mut self, topic: String) -> FeedResult {
+        self.stage_feed_entry("recheck", FeedEntry::Recheck(topic))
+    }
+
+    fn hint(&mut self, topic: String, data: String) -> FeedResult {
+        let event = FeedEvent { topic, data };
+        let checked = self
+            .purpose
+            .check_allowed("hint")
+            .and(check_feed_key(&self.key))
+            .and(check_ephemeral_event(&event));
+        let result = to_feed_result(self.transaction.with(|_| Ok(checked))?);
+        if let (Ok(()), Some(gateway)) = (&result, &self.gateway) {
+            let object = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
+            gateway.send_ephemeral((self.info.shard, self.info.epoch), object, event);
+        }
+        Ok(result)
+    }
+}
+
+impl Guest {
+    fn stage_feed_entry(&self, operation: &str, entry: FeedEntry) -> FeedResult {
+        let allowed = self.purpose.check_allowed(operation);
+        Ok(to_feed_result(
+            self.transaction.with(|call| Ok(allowed.and_then(|()| call.publish(&self.key, entry))))?,
+        ))
+    }
+}
+
+fn to_feed_result(result: Result<Result<(), Rejection>, TransactionClosed>) -> Result<(), FeedError> {
+    result.map_err(|closed| FeedError::Refused(closed.to_string()))?.map_err(|rejection| match rejection {
+        Rejection::Invalid(message) => FeedError::Invalid(message),
+        Rejection::NotGranted(message) => FeedError::Refused(message),
+        Rejection::TooLarge(_) | Rejection::Quota(_) => FeedError::TooLarge(rejection.to_string()),
+    })
+}

@@ -1,0 +1,45 @@
+//! Communication that leaves a call before it commits: queries to other objects, and ephemeral events for
+//! subscribers.
+
+use futures::future::BoxFuture;
+use shardloom_protocol::live::{FeedEvent, ObjectName};
+use shardloom_sharding::ids::{Epoch, ShardId};
+
+/// A query sent by a handler.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GuestQuery {
+    /// The querying object.
+    pub from: ObjectName,
+    /// The queried object.
+    pub to: ObjectName,
+    pub method: String,
+    pub body: Vec<u8>,
+}
+
+/// The reason why a query failed. The messages are written for the guest's developer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GuestQueryError {
+    /// The query is not valid for the target object.
+    Invalid(String),
+    /// The workload is not allowed to send this query.
+    NotAllowed(String),
+    /// The target workload is not currently deployed.
+    NotDeployed(String),
+    /// The target object declined the query.
+    Declined(String),
+    /// The query failed or timed out.
+    Failed(String),
+}
+
+/// Connects a workload's guests to other objects and to subscribers.
+pub trait ObjectGateway: Send + Sync {
+    /// Sends a query and returns the reply.
+    ///
+    /// # Cancel safety
+    /// Dropping the future abandons the query.
+    fn query(&self, query: GuestQuery) -> BoxFuture<'static, Result<Vec<u8>, GuestQueryError>>;
+
+    /// Sends an ephemeral event to the subscribers of an object on this shard. The event is dropped if there
+    /// are no subscribers or no capacity.
+    fn send_ephemeral(&self, shard: (ShardId, Epoch), object: ObjectName, event: FeedEvent);
+}

@@ -1,0 +1,83 @@
+//! Holds the transaction of the current call. The slot is shared with the code that ends the transaction,
+//! because a streamed call's transaction ends before its guest does.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use shardloom_objects::StateError;
+use shardloom_objects::transaction::Transaction;
+
+/// A guest's current access to state. Clones refer to the same slot.
+#[derive(Clone, Default)]
+pub(crate) struct TransactionSlot(Arc<Mutex<TransactionState>>);
+
+#[derive(Default)]
+enum TransactionState {
+    /// No call is running.
+    #[default]
+    NoCall,
+    /// A call is running, and its transaction is open.
+    Open(Transaction),
+    /// A call is running, and its transaction has ended.
+    Closed,
+}
+
+/// The error for state access outside a call.
+#[derive(Debug, thiserror::Error)]
+#[error("state can only be accessed during a call")]
+struct NoActiveCall;
+
+/// The error for state access after a streamed response has started.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the call's transaction ended when the response headers were sent: access state before starting the \
+     response"
+)]
+pub(crate) struct TransactionClosed;
+
+impl TransactionSlot {
+    fn lock(&self) -> MutexGuard<'_, TransactionState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens a call's transaction.
+    pub(crate) fn open(&self, transaction: Transaction) {
+        *self.lock() = TransactionState::Open(transaction);
+    }
+
+    /// Ends the transaction while the call continues.
+    pub(crate) fn close(&self) -> Option<Transaction> {
+        Self::into_transaction(std::mem::replace(&mut *self.lock(), TransactionState::Closed))
+    }
+
+    /// Returns whether the current call's transaction has ended.
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(*self.lock(), TransactionState::Closed)
+    }
+
+    /// Ends the call, and returns its transaction if that is still open.
+    pub(crate) fn end(&self) -> Option<Transaction> {
+        Self::into_transaction(std::mem::take(&mut *self.lock()))
+    }
+
+    fn into_transaction(state: TransactionState) -> Option<Transaction> {
+        match state {
+            TransactionState::Open(transaction) => Some(transaction),
+            TransactionState::NoCall | TransactionState::Closed => None,
+        }
+    }
+
+    /// Runs an operation in the current call's transaction.
+    ///
+    /// The inner error means that the transaction has ended. The outer error means that no call is running or
+    /// that the state cannot be read.
+    pub(crate) fn with<T>(
+        &self,
+        operation: impl FnOnce(&mut Transaction) -> Result<T, StateError>,
+    ) -> wasmtime::Result<Result<T, TransactionClosed>> {
+        match &mut *self.lock() {
+            TransactionState::Open(transaction) => Ok(Ok(operation(transaction)?)),
+            TransactionState::Closed => Ok(Err(TransactionClosed)),
+            TransactionState::NoCall => Err(NoActiveCall.into()),
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Handles to the state that a shard's calls run against. There is one handle per workload and epoch, shared
+//! by all tasks.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use shardloom_control::namespace_workload;
+use shardloom_host::{InstanceContext, StateError, StateView};
+use shardloom_objects::erasure;
+use shardloom_objects::expiry::{self, EXPIRY};
+use shardloom_objects::object::ObjectState;
+use shardloom_objects::outbox::MessageNamer;
+use shardloom_objects::parts::{Parts, manifest_range, orphans};
+use shardloom_objects::unexpired::UnexpiredView;
+use shardloom_protocol::workload::StateScope;
+use shardloom_sharding::ids::{Epoch, ShardId};
+use tokio::sync::MutexGuard;
+
+use super::shared_rows::SharedRows;
+use crate::cluster::ClusterClient;
+use crate::cluster::state::ShardState;
+use crate::cluster::workload_state::WorkloadState;
+use crate::guests;
+use crate::view::{View, Workload, WorkloadRevision};
+
+/// The state that a workload's calls share on one shard, in one epoch.
+pub struct StateHandle {
+    pub shard: ShardId,
+    pub epoch: Epoch,
+    pub state: Arc<ShardState>,
+    /// The namespace of the workload's rows in the shard's state.
+    pub namespace: Arc<str>,
+    /// The workload's rows, as a guest sees them.
+    pub view: Arc<WorkloadState>,
+    /// Quota bytes reserved by calls in flight.
+    reserved: Arc<AtomicU64>,
+    /// When the workload's state was last deleted.
+    erased: u64,
+    /// Set when a restore writes rows directly, which outdates everything that is cached here.
+    stale: AtomicBool,
+    /// Whether the workload's size was counted.
+    counted: AtomicBool,
+    /// Cached data about the rows that objects share.
+    shared: tokio::sync::Mutex<SharedRows>,
+    awaited_messages: Mutex<HashMap<u64, u64>>,
+    /// The settings of the most recently created instance.
+    setting: Mutex<Option<(WorkloadRevision, InstanceContext)>>,
+    /// A summary of the runtime's own rows, loaded on first use.
+    metadata: Mutex<Option<RowMetadata>>,
+}
+
+/// The kinds of metadata rows that exist alongside values. Most workloads have none, and pay for only one
+/// scan.
+#[derive(Debug, Default)]
+struct RowMetadata {
+    /// Whether any value may expire.
+    has_expiry: bool,
+    /// Whether any object may be marked as erased.
+    has_erasures: bool,
+    /// Whether any value may be split into chunks.
+    has_chunks: bool,
+    /// Chunks that no value refers to, because their writer lost the shard before it wrote the value.
+    orphaned_chunks: Vec<Parts>,
+}
+
+impl RowMetadata {
+    /// Reads the summary at the start of an epoch.
+    fn load(view: &dyn StateView) -> Result<RowMetadata, StateError> {
+        let any = |start: &[u8], end: &[u8]| Ok(!view.scan(start, Some(end), 1, 0)?.is_empty());
+        if !any(&[EXPIRY], &[EXPIRY + 1])? {
+            return Ok(RowMetadata::default());
+        }
+        let orphaned_chunks = orphans(view)?;
+        let (start, end) = manifest_range(&[], &[u8::MAX]);
+        Ok(RowMetadata {
+            has_expiry: expiry::is_used(view)?,
+            has_erasures: erasure::is_any_marked(view)?,
+            has_chunks: any(&start, &end)?,
+            orphaned_chunks,
+        })
+    }
+}
+
+impl StateHandle {
+    /// Returns whether the handle is still valid for `epoch`, according to `view`.
+    pub fn is_current(&self, epoch: Epoch, workload: &str, view: &View) -> bool {
+        self.epoch == epoch && self.erased == view.erasures.last(workload) && !self.is_stale()
+    }
+
+    /// Makes the next call open the state again. Only for workloads that are not serving calls.
+    pub fn invalidate(&self) {
+        self.stale.store(true, Ordering::Release);
+    }
+
+    fn is_stale(&self) -> bool {
+        self.stale.load(Ordering::Acquire)
+    }
+
+    /// Waits until the shard is no longer served in this epoch.
+    pub async fn epoch_ended(&self) {
+        let mut committed = self.state.committed();
+        while committed.changed().await.is_ok() {}
+    }
+
+    /// Returns the state view for one call to `key`. Values that expired up to `gone_until` may still be
+    /// stored, and are hidden.
+    pub fn view_for_key(&self, scope: StateScope, key: &str, gone_until: Option<u64>) -> Arc<dyn StateView> {
+        let mut all: Arc<dyn StateView> = self.view.clone();
+        if let Some(until) = gone_until {
+            all = Arc::new(UnexpiredView::new(all, until));
+        }
+        match scope {
+            StateScope::Shard => all,
+            StateScope::Object => {
+                Arc::new(ObjectState::with_reservations(all, key, Arc::clone(&self.reserved)))
+            }
+        }
+    }
+
+    /// Recounts the state size, once, if the recorded size is large enough that the guest's writes might be
+    /// rejected. Builds whose calls overlapped recorded too large a size, and stored replies do not count
+    /// towards the quota.
+    pub async fn recount_if_near_quota(&self, workload: &Workload) {
+        let limits = guests::limits(&workload.spec.limits);
+        let bytes = self.state.bytes(&self.namespace).saturating_add(limits.batch_bytes);
+        if bytes <= limits.state_bytes {
+            return;
+        }
+        if !self.view.has_counted_unmetered() {
+            let _shared = self.lock_shared_rows().await;
+            if let Err(error) = self.view.count_unmetered().await {
+                tracing::debug!(workload = workload.name, %error, "failed to measure stored replies");
+            }
+        }
+        if self.counted.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        if let Err(error) = self.state.recount(&self.namespace).await {
+            tracing::debug!(workload = workload.name, %error, "failed to measure state size");
+        }
+    }
+
+    /// Locks the rows that all of the workload's objects share: stored replies with their count and clock,
+    /// and pending messages. Hold the guard until the writes have a position in the log (rule 28).
+    pub async fn lock_shared_rows(&self) -> MutexGuard<'_, SharedRows> {
+        self.shared.lock().await
+    }
+
+    /// Returns the data that identifies the messages of the next batch. The caller must hold the shared rows
+    /// lock.
+    pub fn message_naming(&self, view: &View) -> MessageNamer {
+        MessageNamer {
+            epoch: self.epoch,
+            last: self.state.last(),
+            origin: view.origin_of(namespace_workload(&self.namespace)),
+        }
+    }
+
+    /// Locks the map from ticket to message number, for queued messages whose status clients have requested.
+    pub fn awaited_messages(&self) -> std::sync::MutexGuard<'_, HashMap<u64, u64>> {
+        self.awaited_messages.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs `action` on the row metadata, loading it from the state on first use.
+    fn with_metadata<T>(&self, action: impl FnOnce(&mut RowMetadata) -> T) -> Result<T, StateError> {
+        let mut metadata = self.metadata.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = match metadata.take() {
+            Some(cached) => cached,
+            None => RowMetadata::load(&*self.view)?,
+        };
+        Ok(action(metadata.insert(cached)))
+    }
+
+    /// Returns whether any of the workload's values on the shard may expire.
+    pub fn may_expire(&self) -> Result<bool, StateError> {
+        self.with_metadata(|metadata| metadata.has_expiry)
+    }
+
+    /// Returns whether expired values or an erased object's rows may have to be deleted before a call.
+    pub fn may_need_cleanup(&self) -> Result<bool, StateError> {
+        self.with_metadata(|metadata| metadata.has_expiry || metadata.has_erasures)
+    }
+
+    /// Returns whether any object may be marked as erased.
+    pub fn may_have_erasures(&self) -> bool {
+        self.with_metadata(|metadata| metadata.has_erasures).unwrap_or(true)
+    }
+
+    /// Records that an object is about to be marked as erased.
+    pub fn record_erasure(&self) -> Result<(), StateError> {
+        self.with_metadata(|metadata| metadata.has_erasures = true)
+    }
+
+    /// Records that a value with a TTL is about to be written.
+    pub fn record_expiry(&self) -> Result<(), StateError> {
+        self.with_metadata(|metadata| metadata.has_expiry = true)
+    }
+
+    /// Returns whether any value may be split into chunks.
+    pub fn may_have_chunks(&self) -> Result<bool, StateError> {
+        self.with_metadata(|metadata| metadata.has_chunks)
+    }
+
+    /// Records that a chunked value is about to be written.
+    pub fn record_chunks(&self) -> Result<(), StateError> {
+        self.with_metadata(|metadata| metadata.has_chunks = true)
+    }
+
+    /// Takes the chunks that an earlier epoch left without a value. Only the first caller gets them. Every
+    /// call does this before it starts, so they never include chunks of this epoch.
+    pub fn take_orphaned_chunks(&self) -> Result<Vec<Parts>, StateError> {
+        self.with_metadata(|metadata| std::mem::take(&mut metadata.orphaned_chunks))
+    }
+
+    /// Returns the instance settings for `edition`. They are cached, because some instances live for only one
+    /// request.
+    pub fn setting(
+        &self,
+        edition: WorkloadRevision,
+        make: impl FnOnce() -> InstanceContext,
+    ) -> InstanceContext {
+        let mut cached = self.setting.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, setting)) = cached.as_ref().filter(|(cached_edition, _)| *cached_edition == edition) {
+            return setting.clone();
+        }
+        cached.insert((edition, make())).1.clone()
+    }
+}
+
+/// A shard's state handles, by workload. Each is retained until its epoch ends, because two handles for one
+/// epoch would not share the lock on the shared rows.
+#[derive(Default)]
+pub struct StateHandles(Mutex<HashMap<String, Arc<StateHandle>>>);
+
+impl StateHandles {
+    /// Returns the workload's handle for this epoch or a later one, or `None` if the shard is not served in
+    /// this epoch.
+    pub fn open(
+        &self,
+        cluster: &ClusterClient,
+        (shard, epoch): (ShardId, Epoch),
+        workload: &str,
+        view: &View,
+    ) -> Option<Arc<StateHandle>> {
+        let erased = view.erasures.last(workload);
+        let mut handles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = handles.get(workload).filter(|cached| !cached.is_stale());
+        // Another task may have seen a newer epoch or deletion, which this task is about to see too.
+        if let Some(newer) = cached.filter(|cached| (cached.epoch, cached.erased) >= (epoch, erased)) {
+            return Some(Arc::clone(newer));
+        }
+        let state = match cached.filter(|cached| cached.epoch == epoch) {
+            Some(cached) => Arc::clone(&cached.state),
+            None => cluster.state_by_namespace(shard, epoch)?,
+        };
+        let namespace: Arc<str> = Arc::from(&*view.erasures.namespace(workload));
+        let new = Arc::new(StateHandle {
+            shard,
+            epoch,
+            view: Arc::new(WorkloadState::new(Arc::clone(&state), Arc::clone(&namespace))),
+            state,
+            namespace,
+            erased,
+            reserved: Arc::default(),
+            stale: AtomicBool::new(false),
+            counted: AtomicBool::new(false),
+            shared: tokio::sync::Mutex::new(SharedRows::for_new_epoch()),
+            awaited_messages: Mutex::default(),
+            setting: Mutex::default(),
+            metadata: Mutex::default(),
+        });
+        handles.insert(workload.to_owned(), Arc::clone(&new));
+        Some(new)
+    }
+
+    /// Drops the handles of epochs before `epoch`.
+    pub fn drop_before(&self, epoch: Epoch) {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.retain(|_, cached| cached.epoch >= epoch);
+    }
+}
+
+impl std::fmt::Debug for StateHandles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OpenedStates")
+    }
+}

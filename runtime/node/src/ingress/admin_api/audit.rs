@@ -1,0 +1,39 @@
+//! `GET /v1/audit?since=INDEX&tail=N`: the audit log.
+
+use std::sync::Arc;
+
+use shardloom_api::audit::{Audit, AuditEntry, AuditOutcome, AuditQuery};
+use shardloom_api::calendar;
+use shardloom_control::ControlOutcome;
+use shardloom_control::audit::AUDIT_ENTRIES_MAX;
+
+use crate::ingress::admin_request::AdminRequest;
+use crate::problem::Problem;
+use crate::server::NodeServer;
+
+/// `GET /v1/audit`
+pub async fn audit(server: Arc<NodeServer>, request: AdminRequest<AuditQuery>) -> Result<Audit, Problem> {
+    let AuditQuery { since, tail } = request.query;
+    let (entries, dropped) = server.cluster.audit(since, tail.unwrap_or(AUDIT_ENTRIES_MAX));
+    Ok(Audit { entries: entries.into_iter().map(row).collect(), dropped })
+}
+
+fn row(entry: shardloom_control::AuditEntry) -> AuditEntry {
+    let (outcome, reason, version) = match entry.outcome {
+        Ok(ControlOutcome::Deployed { version }) => (AuditOutcome::Done, None, Some(version)),
+        Ok(_) => (AuditOutcome::Done, None, None),
+        Err(reason) => (AuditOutcome::Refused, Some(reason), None),
+    };
+    AuditEntry {
+        index: entry.index,
+        at: calendar::format_utc(entry.at_unix_ms),
+        at_unix_ms: entry.at_unix_ms,
+        by: entry.by.to_string(),
+        what: entry.what,
+        digest: entry.digest.map(|digest| digest.to_string()),
+        outcome,
+        reason,
+        version,
+        times: entry.times,
+    }
+}

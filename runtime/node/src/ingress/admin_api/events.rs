@@ -1,0 +1,234 @@
+//! `GET /v1/events?since=INDEX`: cluster events as server-sent events.
+//!
+//! An event's ID is its control log index, which is the same on every node. A client that loses its
+//! connection can resume on another node by passing the last ID it saw in `last-event-id` or `since`.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{RawQuery, State};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use futures::stream;
+use shardloom_api::entry_time::Entry;
+use shardloom_api::events::{About, Event, EventQuery, GAP, LAST_EVENT_ID, Moved, Standing};
+use shardloom_control::{self as control, EventPage, MembershipState, ShardRange};
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::status::{format_node_id as id, format_node_ids as ids};
+use crate::ingress::admin_request::parse_query;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// Idle time after which a comment is sent, so that both sides detect a dead connection.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+/// Number of events read from the ring buffer at a time.
+const BATCH_SIZE: usize = 64;
+
+/// The state of one client's event stream.
+struct ClusterEventStream {
+    server: Arc<NodeServer>,
+    last_index: u64,
+    /// Whether to report a gap if events were dropped. Initially true only if the client passed an index,
+    /// which implies that it has seen the earlier events.
+    report_gaps: bool,
+    follow: bool,
+    changed: watch::Receiver<u64>,
+    heartbeat: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// `GET /v1/events`
+pub async fn events(
+    State(server): State<Arc<NodeServer>>,
+    RawQuery(raw_query): RawQuery,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let EventQuery { since, follow } = parse_query(raw_query.as_deref().unwrap_or_default())?;
+    // A reconnecting client repeats its original query and reports its progress in the header.
+    let since = last_event_id(&headers)?.or(since);
+    let Ok(permit) = Arc::clone(&server.event_streams).try_acquire_owned() else {
+        let detail = "too many event streams are open on this node: try another node";
+        return Err(Problem::new(Code::Overloaded, detail));
+    };
+    let state = ClusterEventStream {
+        last_index: since.unwrap_or(0),
+        report_gaps: since.is_some(),
+        follow,
+        changed: server.cluster.changed(),
+        heartbeat: Instant::now() + HEARTBEAT,
+        server,
+        _permit: permit,
+    };
+    let texts = stream::unfold(state, async |mut state| {
+        let text = state.next().await?;
+        Some((Ok::<Bytes, Infallible>(Bytes::from(text)), state))
+    });
+    let head = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
+    Ok((head, Body::from_stream(texts)).into_response())
+}
+
+fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+    let Some(value) = headers.get(LAST_EVENT_ID) else { return Ok(None) };
+    let index = value.to_str().ok().and_then(|value| value.parse().ok());
+    let bad = || Problem::new(Code::BadRequest, "last-event-id must be an event ID (a Raft log index)");
+    index.map(Some).ok_or_else(bad)
+}
+
+impl ClusterEventStream {
+    async fn next(&mut self) -> Option<String> {
+        let closing = self.server.close_token().clone();
+        loop {
+            if let Some(text) = self.next_batch() {
+                self.heartbeat = Instant::now() + HEARTBEAT;
+                return Some(text);
+            }
+            if !self.follow {
+                return None;
+            }
+            tokio::select! {
+                changed = self.changed.changed() => changed.ok()?,
+                () = sleep_until(self.heartbeat) => {
+                    self.heartbeat = Instant::now() + HEARTBEAT;
+                    return Some(":\n\n".to_owned());
+                }
+                () = closing.cancelled() => return None,
+            }
+        }
+    }
+
+    /// Formats the next batch of available events, if any.
+    fn next_batch(&mut self) -> Option<String> {
+        let EventPage { gap, events } = self.server.cluster.events(self.last_index, BATCH_SIZE);
+        let mut text = String::new();
+        if let Some(gap) = gap.filter(|_| self.report_gaps) {
+            let about = About { since: Some(self.last_index), ..About::default() };
+            text.push_str(&format_sse(&Event { entry: Entry::new(gap, None), kind: GAP.into(), about }));
+        }
+        for (index, event) in &events {
+            let entry = Entry::new(*index, self.server.entry_time(*index));
+            text.push_str(&format_sse(&Event {
+                entry,
+                kind: event.name().into(),
+                about: event_details(event),
+            }));
+            self.last_index = *index;
+        }
+        self.last_index = self.last_index.max(gap.unwrap_or(0));
+        self.report_gaps = true;
+        (!text.is_empty()).then_some(text)
+    }
+}
+
+fn format_sse(event: &Event) -> String {
+    // Serializing an event cannot fail.
+    let data = serde_json::to_string(event).unwrap_or_default();
+    format!("id: {}\nevent: {}\ndata: {data}\n\n", event.entry.index, event.kind)
+}
+
+/// Returns the machine-readable details of an event.
+fn event_details(event: &control::Event) -> About {
+    use control::Event as ControlEvent;
+    let none = About::default();
+    match event {
+        ControlEvent::Founded { shard_count } => About { shard_count: Some(*shard_count), ..none },
+        ControlEvent::MemberJoined { node, standing } | ControlEvent::MemberStanding { node, standing } => {
+            About { node: Some(id(*node)), standing: Some(to_api_status(*standing)), ..none }
+        }
+        ControlEvent::MemberChanged { node }
+        | ControlEvent::MemberRemoved { node }
+        | ControlEvent::NodeReleased { node }
+        | ControlEvent::NodeSilent { node }
+        | ControlEvent::NodeReturned { node } => About { node: Some(id(*node)), ..none },
+        ControlEvent::NodeQuarantined { node, reason } => {
+            About { node: Some(id(*node)), reason: Some(reason.clone()), ..none }
+        }
+        ControlEvent::LeaderChanged { leader, term } => {
+            About { leader: Some(id(*leader)), term: Some(term.0), ..none }
+        }
+        ControlEvent::VotersChanged { voters } => About { voters: Some(ids(voters.iter().copied())), ..none },
+        ControlEvent::ShardsProposed { epoch, shards } | ControlEvent::ShardsRepaired { epoch, shards } => {
+            About {
+                epoch: Some(epoch.0),
+                shards: Some(format_ranges(shards)),
+                count: Some(count(shards)),
+                ..none
+            }
+        }
+        ControlEvent::ShardsMoved { epoch, moves } => {
+            let moved = moves.iter().map(|moved| Moved {
+                from: moved.from.map(id),
+                to: moved.to.map(id),
+                shards: format_ranges(&moved.shards),
+                count: count(&moved.shards),
+            });
+            About { epoch: Some(epoch.0), moves: Some(moved.collect()), ..none }
+        }
+        ControlEvent::Deployed { name, version, component } => About {
+            name: Some(name.clone()),
+            version: Some(*version),
+            component: Some(component.to_string()),
+            ..none
+        },
+        ControlEvent::CanaryDeployed { name, version, component, share } => About {
+            name: Some(name.clone()),
+            version: Some(*version),
+            component: Some(component.to_string()),
+            share: Some(share.to_string()),
+            ..none
+        },
+        ControlEvent::Promoted { name, version } | ControlEvent::RolledBack { name, version } => {
+            About { name: Some(name.clone()), version: Some(*version), ..none }
+        }
+        ControlEvent::Undeployed { name }
+        | ControlEvent::TokenRevoked { name }
+        | ControlEvent::Paused { name }
+        | ControlEvent::Resumed { name } => About { name: Some(name.clone()), ..none },
+        ControlEvent::WeigherSet { component } | ControlEvent::WeightsSet { component } => {
+            About { component: Some(component.to_string()), ..none }
+        }
+        ControlEvent::WeigherUnset => none,
+        ControlEvent::WeigherFailed { component, reason } => {
+            About { component: Some(component.to_string()), reason: Some(reason.clone()), ..none }
+        }
+        ControlEvent::SettingsChanged { values } => {
+            let values = values.iter().map(|(setting, value)| (setting.name().to_owned(), *value));
+            About { values: Some(values.collect()), ..none }
+        }
+        ControlEvent::CertificatesRotating { authority, phase } => {
+            About { authority: Some(*authority), phase: Some(phase.name().to_owned()), ..none }
+        }
+        ControlEvent::CertificatesRotated { authority } => About { authority: Some(*authority), ..none },
+        ControlEvent::TokenCreated { name, role } => {
+            About { name: Some(name.clone()), role: Some(role.name().into()), ..none }
+        }
+        ControlEvent::FormatsRaised { level } => About { level: Some(level.0), ..none },
+        ControlEvent::BackupRestored { backup, workloads } => {
+            About { backup: Some(backup.to_string()), workloads: Some(*workloads), ..none }
+        }
+    }
+}
+
+fn to_api_status(standing: MembershipState) -> Standing {
+    match standing {
+        MembershipState::Pending => Standing::Pending,
+        MembershipState::Active => Standing::Active,
+        MembershipState::Draining => Standing::Draining,
+    }
+}
+
+/// Formats shard ranges, for example `0-5,9`.
+fn format_ranges(ranges: &[ShardRange]) -> String {
+    let parts = ranges.iter().map(|range| match range.first == range.last {
+        true => range.first.to_string(),
+        false => format!("{}-{}", range.first, range.last),
+    });
+    parts.collect::<Vec<String>>().join(",")
+}
+
+fn count(ranges: &[ShardRange]) -> u32 {
+    ranges.iter().map(|range| range.last.0 - range.first.0 + 1).sum()
+}

@@ -1,0 +1,30 @@
+//! Admin API handlers, including [`health`], organized like `shardloom-api`. They parse requests and build
+//! responses, while [`operate`](crate::operate) does the work. [`peer_client`] fetches other nodes' parts of
+//! a response.
+//!
+//! To add an endpoint, declare it in `shardloom-api`, handle it here and register it in
+//! [`routes`](super::routes).
+
+pub mod access;
+pub mod audit;
+pub mod backup;
+pub mod certificates;
+pub mod components;
+pub mod events;
+pub mod health;
+pub mod logs;
+pub mod nodes;
+pub mod object_location;
+pub mod operations;
+pub mod peer_client;
+pub mod plans;
+pub mod repair;
+pub mod restore;
+pub mod secrets;
+pub mod settings;
+pub mod status;
+pub mod timers;
+pub mod traffic;
+pub mod weigher;
+pub mod why;
+pub mod workloads;

@@ -1,0 +1,116 @@
+//! `/v1/admin/operations`: lists, starts, completes and aborts multi-step admin operations.
+
+use std::sync::Arc;
+
+use shardloom_api::operations::{
+    Aborted, AdminOperation, Completed, OperationList, OperationState, OperationSummary, OperationType,
+    StartOperation,
+};
+use shardloom_control::TokenRole;
+use shardloom_control::admin_operations::{self as control, EndReason, OPERATIONS_SINCE, OperationKind};
+use shardloom_control::operations::{AdminStep, FirstStep, RetainForBackup, StartConversion};
+
+use super::backup::retention_deadline;
+use crate::ingress::admin_request::AdminRequest;
+use crate::operate::operations;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// `GET /v1/admin/operations`
+pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<OperationList, Problem> {
+    let view = server.cluster.view();
+    let ended = view.operations.ended().rev().map(|ended| AdminOperation {
+        state: match ended.ending {
+            EndReason::Completed => OperationState::Completed,
+            EndReason::Aborted => OperationState::Aborted,
+            EndReason::Superseded => OperationState::Superseded,
+            EndReason::Expired => OperationState::Expired,
+        },
+        ended_at: Some(ended.index),
+        ..describe(&ended.operation)
+    });
+    let redact = |operation: AdminOperation| match request.role {
+        TokenRole::Admin => operation,
+        _ => AdminOperation { token: None, directory: None, options: Vec::new(), ..operation },
+    };
+    Ok(OperationList {
+        index: (view.format_level >= OPERATIONS_SINCE).then_some(view.applied),
+        operations: view.operations.running().map(describe).chain(ended).map(redact).collect(),
+    })
+}
+
+/// `POST /v1/admin/operations`
+pub async fn start(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), StartOperation>,
+) -> Result<AdminOperation, Problem> {
+    let StartOperation { kind, token, workload, invocation } = request.body;
+    let first = match (kind, workload) {
+        (OperationType::Backup, None) => {
+            let unknown = || {
+                Problem::new(Code::NoLeader, "this node is still waiting for clock readings from the voters")
+            };
+            let until = retention_deadline(&server).ok_or_else(unknown)?;
+            FirstStep::Backup(RetainForBackup { backup: token, until: Some(until) })
+        }
+        (OperationType::ToObjects, Some(name)) => FirstStep::ToObjects(StartConversion { name, token }),
+        _ => {
+            let detail = "`kind` must be \"backup\" without a `workload`, or \"to-objects\" with one";
+            return Err(Problem::new(Code::BadRequest, detail));
+        }
+    };
+    server.cluster.write_everywhere(&request.by, operations::begin(invocation, first)).await?;
+    let view = server.cluster.view();
+    // Another entry may have ended the operation already. The client learns that at its next step.
+    let ended = view.operations.ended().rev().map(|ended| &ended.operation);
+    let started =
+        view.operations.running().chain(ended).find(|operation| operation.kind.token() == Some(token));
+    let lagging =
+        || Problem::new(Code::NoLeader, "the operation has started, but is not yet visible on this node");
+    started.map(describe).ok_or_else(lagging)
+}
+
+/// `POST /v1/admin/operations/{id}/complete`
+pub async fn complete(server: Arc<NodeServer>, request: AdminRequest) -> Result<Completed, Problem> {
+    let step = AdminStep::Complete { operation: parse_id(&request.parameter)? };
+    server.cluster.write_everywhere(&request.by, step.into()).await?;
+    Ok(Completed {})
+}
+
+/// `DELETE /v1/admin/operations/{id}`
+pub async fn abort(server: Arc<NodeServer>, request: AdminRequest) -> Result<Aborted, Problem> {
+    Ok(Aborted {
+        rows_deleted: operations::abort(&server, &request.by, parse_id(&request.parameter)?).await?,
+    })
+}
+
+fn parse_id(text: &str) -> Result<u64, Problem> {
+    text.parse().map_err(|_| Problem::new(Code::BadRequest, "the id of an operation must be a number"))
+}
+
+/// Summarizes an operation for `status`.
+pub fn summarize(operation: &control::AdminOperation) -> OperationSummary {
+    let kind = match operation.kind {
+        OperationKind::Backup { .. } => OperationType::Backup,
+        OperationKind::Restore { .. } => OperationType::Restore,
+        OperationKind::ToObjects(_) => OperationType::ToObjects,
+    };
+    let workloads = operation.kind.workloads().into_iter().map(str::to_owned).collect();
+    OperationSummary { id: operation.id, kind, workloads }
+}
+
+fn describe(operation: &control::AdminOperation) -> AdminOperation {
+    AdminOperation {
+        summary: summarize(operation),
+        state: OperationState::Running,
+        ended_at: None,
+        replaces_state: operation.restore().is_some(),
+        backup: match &operation.kind {
+            OperationKind::Restore { backup, .. } => Some(backup.to_string()),
+            _ => None,
+        },
+        token: operation.kind.token().filter(|_| !operation.kind.is_backup()),
+        directory: operation.invocation.directory.clone(),
+        options: operation.invocation.options.clone(),
+    }
+}

@@ -1,0 +1,48 @@
+//! `/v1/workloads/{name}/timers`: lists, changes, pauses and resumes timers.
+
+use std::sync::Arc;
+
+use shardloom_api::timers::{Acted, Change, ListQuery, ManyTimers, Timers, TimersChanged};
+use shardloom_control::ControlCommand;
+use shardloom_control::operations::SetPaused;
+
+use crate::ingress::admin_request::AdminRequest;
+use crate::objects::timers::listing;
+use crate::problem::Problem;
+use crate::server::NodeServer;
+
+/// `GET /v1/workloads/{name}/timers`
+pub async fn list(server: Arc<NodeServer>, request: AdminRequest<ListQuery>) -> Result<Timers, Problem> {
+    listing::list(&server, &request.parameter, request.query).await
+}
+
+/// `POST /v1/workloads/{name}/timers`
+pub async fn change(server: Arc<NodeServer>, request: AdminRequest<(), Change>) -> Result<Acted, Problem> {
+    listing::change(&server, &request.by, &request.parameter, request.body).await
+}
+
+/// `POST /v1/workloads/{name}/timers/many`
+pub async fn change_many(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), ManyTimers>,
+) -> Result<TimersChanged, Problem> {
+    let changed =
+        listing::change_many(&server, &request.by, &request.parameter, request.body.changes).await?;
+    Ok(TimersChanged { changed })
+}
+
+/// `POST /v1/workloads/{name}/pause`
+pub async fn pause(server: Arc<NodeServer>, request: AdminRequest) -> Result<Acted, Problem> {
+    set_paused(&server, request, true).await
+}
+
+/// `POST /v1/workloads/{name}/resume`
+pub async fn resume(server: Arc<NodeServer>, request: AdminRequest) -> Result<Acted, Problem> {
+    set_paused(&server, request, false).await
+}
+
+async fn set_paused(server: &NodeServer, request: AdminRequest, paused: bool) -> Result<Acted, Problem> {
+    let command = ControlCommand::SetPaused(SetPaused { name: request.parameter, paused });
+    server.cluster.write_everywhere(&request.by, command).await?;
+    Ok(Acted {})
+}

@@ -1,0 +1,215 @@
+//! `/v1/workloads/{name}`: deploy, undeploy, show, promote and roll back.
+
+use std::sync::Arc;
+
+use shardloom_api::entry_time::{CountedSince, Deployed, Since};
+use shardloom_api::manifest::Manifest;
+use shardloom_api::objects::{Erase, Erased, ListQuery, Mend, Mended, Objects, Rows, RowsQuery};
+use shardloom_api::workloads::{
+    Canary, Deploy, RollBackQuery, State, UndeployQuery, Undeployed, Version, VersionChange, VersionState,
+    Workload, WorkloadDetails,
+};
+use shardloom_control::{TokenRole, WorkloadVersion};
+use shardloom_protocol::peer::VersionCount;
+use shardloom_protocol::workload::WorkloadSpec;
+
+use super::status::format_node_ids;
+use crate::ingress::admin_request::AdminRequest;
+use crate::objects::inspect;
+use crate::operate::deploy::{self, Rollout};
+use crate::operate::state::usage::{StateUsage, collect_usage};
+use crate::operate::status::version_stats;
+use crate::operate::undeploy::{self, UndeployMode};
+use crate::operate::versions::{self, VersionChangeOutcome};
+use crate::problem::Problem;
+use crate::server::NodeServer;
+use crate::telemetry::latencies::quantile;
+use crate::view::{self, View};
+
+/// Placeholder shown to the reader role instead of a config value, which may be a secret.
+const HIDDEN: &str = "(hidden from readers)";
+
+/// `GET /v1/workloads`. Lists only the workloads that the token has access to.
+pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Vec<Workload>, Problem> {
+    let view = server.cluster.view();
+    let visible = view.workloads.values().filter(|workload| request.by.covers(&workload.name));
+    Ok(visible.map(|workload| row(&server, &view, workload, request.role)).collect())
+}
+
+/// `GET /v1/workloads/{name}`
+pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<WorkloadDetails, Problem> {
+    let (view, name) = (server.cluster.view(), request.parameter);
+    let unknown = || Problem::unknown_workload(&view, &name);
+    let workload = view.workloads.get(&name).ok_or_else(unknown)?;
+    let stats = version_stats::collect(&server, &view, workload).await;
+    let mut summary = row(&server, &view, workload, request.role);
+    if let (Some(summary), Some(canary)) = (&mut summary.canary, &workload.canary) {
+        summary.shards = Some(canary.shards.iter().map(|shard| shard.0).collect());
+    }
+    let version = |kept: &Arc<WorkloadVersion>| Version {
+        deployed: Deployed::new(kept.deployed, server.entry_time(kept.deployed)),
+        spec: redact(request.role, &kept.spec),
+        ..version_row(workload, kept, stats.counts.get(&kept.version), view.shard_count())
+    };
+    Ok(WorkloadDetails {
+        workload: summary,
+        counted_since: CountedSince::new(workload.activation, server.entry_time(workload.activation)),
+        not_counted_on: format_node_ids(stats.missing),
+        shard_count: view.shard_count(),
+        versions: workload.retained.iter().map(version).collect(),
+    })
+}
+
+/// Builds a workload's list entry, redacted for `role`.
+fn row(server: &NodeServer, view: &View, workload: &view::Workload, role: TokenRole) -> Workload {
+    let canary = |canary: &view::Canary| Canary {
+        version: canary.workload.version,
+        share: canary.share.to_string(),
+        since: Since::new(canary.workload.since, server.entry_time(canary.workload.since)),
+        shards: None,
+    };
+    Workload {
+        name: workload.name.clone(),
+        version: workload.version,
+        spec: redact(role, &workload.spec),
+        require_labels: view.required_labels.get(&workload.name).cloned(),
+        canary: workload.canary.as_ref().map(canary),
+        paused: view.paused.contains(&workload.name),
+        since: Since::new(workload.since, server.entry_time(workload.since)),
+    }
+}
+
+/// Returns the spec with config values hidden from roles below deployer.
+fn redact(role: TokenRole, spec: &WorkloadSpec) -> WorkloadSpec {
+    let mut spec = spec.clone();
+    if role < TokenRole::Deployer {
+        spec.config.values_mut().for_each(|value| HIDDEN.clone_into(value));
+    }
+    spec
+}
+
+/// Builds the row for a retained version, with its call statistics.
+fn version_row(
+    workload: &view::Workload,
+    version: &WorkloadVersion,
+    count: Option<&VersionCount>,
+    shard_count: u32,
+) -> Version {
+    let active_canary = workload.canary.as_ref();
+    let on_canary = active_canary.map_or(0, |canary| canary.shards.len());
+    let (state, shards) = if version.version == workload.version {
+        (VersionState::Current, shard_count as usize - on_canary)
+    } else if active_canary.is_some_and(|canary| canary.workload.version == version.version) {
+        (VersionState::Canary, on_canary)
+    } else {
+        (VersionState::Kept, 0)
+    };
+    let (calls, errors) = count.map_or((0, 0), |count| (count.calls, count.errors));
+    let ms = |part: f64| Some(quantile(&count?.latencies, part)? as f64 / 1000.0);
+    Version {
+        version: version.version,
+        state,
+        shards,
+        before: version.before,
+        calls,
+        errors,
+        error_rate: (calls > 0).then(|| errors as f64 / calls as f64),
+        p50_ms: ms(0.5),
+        p99_ms: ms(0.99),
+        ..Version::default()
+    }
+}
+
+/// `PUT /v1/workloads/{name}`
+pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>) -> Result<Deploy, Problem> {
+    let (name, Manifest { spec, canary, require_labels }) = (request.parameter, request.body);
+    let component = spec.component;
+    let reach = canary.map_or(Rollout::All, Rollout::Canary);
+    let deployed = deploy::deploy(&server, &request.by, &name, spec, reach, require_labels.clone()).await?;
+    Ok(Deploy {
+        name,
+        version: deployed.version,
+        unchanged: deployed.is_unchanged,
+        component: component.to_string(),
+        canary: canary.map(|share| share.to_string()),
+        require_labels,
+        confirmed_by: format_node_ids(deployed.confirmed_by),
+        against: deployed.diff.as_ref().map(|against| against.version),
+        differences: deployed.diff.map(|against| against.differences),
+        notes: deployed.notes,
+    })
+}
+
+/// `POST /v1/workloads/{name}/erase`
+pub async fn erase(server: Arc<NodeServer>, request: AdminRequest<(), Erase>) -> Result<Erased, Problem> {
+    inspect::erase(&server, &request.by, &request.parameter, &request.body.key).await
+}
+
+/// `GET /v1/workloads/{name}/state`. Also works for a workload that is not currently deployed.
+pub async fn state(server: Arc<NodeServer>, request: AdminRequest) -> Result<State, Problem> {
+    let name = request.parameter;
+    let StateUsage { with_state: kept, bytes, unknown } =
+        collect_usage(&server, &server.cluster.view(), &name).await;
+    Ok(State { name, bytes, shards: kept.len(), unknown_shards: unknown.len() })
+}
+
+/// `GET /v1/workloads/{name}/objects`
+pub async fn objects(server: Arc<NodeServer>, request: AdminRequest<ListQuery>) -> Result<Objects, Problem> {
+    inspect::list(&server, &request.parameter, request.query).await
+}
+
+/// `GET /v1/workloads/{name}/rows?key=KEY`
+pub async fn rows(server: Arc<NodeServer>, request: AdminRequest<RowsQuery>) -> Result<Rows, Problem> {
+    let (name, key, is_first) = (request.parameter, request.query.key.clone(), request.query.after.is_none());
+    let rows = inspect::rows(&server, &name, request.query).await?;
+    let audit_message = is_first
+        .then(|| server.audited_reads.message_for(&request.by.author().to_string(), (&name, &key)))
+        .flatten();
+    if let Some(action) = audit_message {
+        server.cluster.record_audit(&request.by, (action, None), None).await;
+    }
+    Ok(rows)
+}
+
+/// `POST /v1/workloads/{name}/rows`
+pub async fn edit_rows(server: Arc<NodeServer>, request: AdminRequest<(), Mend>) -> Result<Mended, Problem> {
+    inspect::edit_rows(&server, &request.by, &request.parameter, request.body).await
+}
+
+/// `POST /v1/workloads/{name}/promote`
+pub async fn promote(server: Arc<NodeServer>, request: AdminRequest) -> Result<VersionChange, Problem> {
+    let changed = versions::promote(&server, &request.by, &request.parameter).await?;
+    Ok(change_row(&server, request.parameter, changed))
+}
+
+/// `POST /v1/workloads/{name}/rollback?to=VERSION`
+pub async fn roll_back(
+    server: Arc<NodeServer>,
+    request: AdminRequest<RollBackQuery>,
+) -> Result<VersionChange, Problem> {
+    let changed = versions::roll_back(&server, &request.by, &request.parameter, request.query.to).await?;
+    Ok(change_row(&server, request.parameter, changed))
+}
+
+fn change_row(server: &NodeServer, name: String, changed: VersionChangeOutcome) -> VersionChange {
+    let VersionChangeOutcome { version, before, canary, differences, since } = changed;
+    VersionChange {
+        name,
+        version,
+        before,
+        canary,
+        differences,
+        since: Since::new(since, server.entry_time(since)),
+    }
+}
+
+/// `DELETE /v1/workloads/{name}?delete_state=BOOL`
+pub async fn undeploy(
+    server: Arc<NodeServer>,
+    request: AdminRequest<UndeployQuery>,
+) -> Result<Undeployed, Problem> {
+    let UndeployQuery { delete_state, since } = request.query;
+    let leaving = if delete_state { UndeployMode::DeleteState { since } } else { UndeployMode::KeepState };
+    let rows = undeploy::undeploy(&server, &request.by, request.parameter, leaving).await?;
+    Ok(Undeployed { rows_deleted: delete_state.then_some(rows) })
+}

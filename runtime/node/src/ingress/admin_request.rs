@@ -1,0 +1,125 @@
+//! Parses admin API requests into their endpoint's query and body types, and reports anything that does not
+//! match.
+
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequestParts, Path, Request};
+use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
+use serde::de::DeserializeOwned;
+use serde::de::value::{Error as ValueError, UnitDeserializer};
+use shardloom_api::Endpoint;
+use shardloom_control::TokenRole;
+
+use super::auth::Authorized;
+use crate::access::AuthorizedAction;
+use crate::problem::{Code, Problem};
+
+/// Maximum size of a JSON body. The largest is a deploy with all its settings.
+const BODY_BYTES_MAX: usize = 2 << 20;
+
+/// A parsed admin API request.
+#[derive(Debug)]
+pub struct AdminRequest<Q = (), B = ()> {
+    /// The authorization for this request.
+    pub by: Arc<AuthorizedAction>,
+    /// The role of the request's token.
+    pub role: TokenRole,
+    /// The percent-decoded path parameter, or empty if the endpoint has none.
+    pub parameter: String,
+    pub query: Q,
+    /// The JSON body. An empty or `null` body is treated as `{}`.
+    pub body: B,
+}
+
+impl<Q, B> AdminRequest<Q, B>
+where
+    Q: DeserializeOwned + 'static,
+    B: DeserializeOwned + 'static,
+{
+    /// Parses a request that has passed its authorization guard.
+    pub(super) async fn parse<R: 'static>(
+        endpoint: &Endpoint<Q, B, R>,
+        request: Request,
+    ) -> Result<AdminRequest<Q, B>, Problem> {
+        let (mut parts, body) = request.into_parts();
+        let Authorized(by) = Authorized::from_request_parts(&mut parts, &()).await?;
+        let role = by.role();
+        let parameter = match endpoint.path.contains('{') {
+            true => PathParam::from_request_parts(&mut parts, &()).await?.0,
+            false => String::new(),
+        };
+        let query = match endpoint.has_query() {
+            true => parse_query(parts.uri.query().unwrap_or_default())?,
+            false => unit_value("the query")?,
+        };
+        let body = match endpoint.has_body() {
+            true => parse_json(&read_body(body).await?)?,
+            false => unit_value("the body")?,
+        };
+        Ok(AdminRequest { by, role, parameter, query, body })
+    }
+}
+
+pub(super) fn parse_query<Q: DeserializeOwned>(text: &str) -> Result<Q, Problem> {
+    let bad = |error| Problem::new(Code::BadRequest, format!("invalid query string: {error}"));
+    serde_urlencoded::from_str(text).map_err(bad)
+}
+
+/// Produces the unit value for an endpoint that has no query or no body.
+fn unit_value<T: DeserializeOwned>(what: &str) -> Result<T, Problem> {
+    let unit: UnitDeserializer<ValueError> = UnitDeserializer::new();
+    T::deserialize(unit).map_err(|error| Problem::new(Code::Internal, format!("{what}: {error}")))
+}
+
+/// Buffers a body of up to `BODY_BYTES_MAX` bytes.
+pub(super) async fn read_body(body: Body) -> Result<Bytes, Problem> {
+    let collected = Limited::new(body, BODY_BYTES_MAX).collect().await;
+    collected.map(Collected::to_bytes).map_err(|error| match error.is::<LengthLimitError>() {
+        true => Problem::new(Code::BodyTooLarge, format!("the body exceeds {BODY_BYTES_MAX} bytes")),
+        false => Problem::new(Code::BadRequest, format!("cannot read the body: {error}")),
+    })
+}
+
+fn parse_json<B: DeserializeOwned>(body: &Bytes) -> Result<B, Problem> {
+    // Windows saves text with a byte order mark.
+    let text = match body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body).trim_ascii() {
+        b"" | b"null" => b"{}",
+        text => text,
+    };
+    serde_json::from_slice(text)
+        .map_err(|error| Problem::new(Code::BadRequest, format!("invalid body: {error}")))
+}
+
+/// Extracts the single path parameter, percent-decoded.
+#[derive(Debug)]
+pub struct PathParam(pub String);
+
+impl<S: Send + Sync> FromRequestParts<S> for PathParam {
+    type Rejection = Problem;
+
+    async fn from_request_parts(
+        parts: &mut axum::http::request::Parts,
+        state: &S,
+    ) -> Result<PathParam, Problem> {
+        match Path::<String>::from_request_parts(parts, state).await {
+            Ok(Path(segment)) => Ok(PathParam(segment)),
+            Err(error) => Err(Problem::new(Code::BadRequest, error.body_text())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_bom_and_empty_body() {
+        for text in ["\u{feff}{\"a\": 1}", " {\"a\": 1}\r\n"] {
+            let read: serde_json::Value = parse_json(&Bytes::from(text)).unwrap();
+            assert_eq!(read["a"], 1);
+        }
+        assert_eq!(parse_json::<serde_json::Value>(&Bytes::new()).unwrap(), serde_json::json!({}));
+        assert!(parse_json::<serde_json::Value>(&Bytes::from_static(b"{")).is_err());
+    }
+}

@@ -1,0 +1,209 @@
+//! Filters the headers that pass between callers and guests.
+
+use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use shardloom_control::AccessTokens;
+use shardloom_host::fields;
+use shardloom_protocol::call::ReplySource;
+use shardloom_sharding::ids::Epoch;
+
+use crate::access::token_secret;
+use crate::calls::outcome::CallLocation;
+use crate::view::View;
+
+/// The prefix of Shardloom's own headers.
+const OWN_PREFIX: &str = "shardloom-";
+/// The caller's timeout, in milliseconds.
+pub const TIMEOUT_MS: &str = "shardloom-timeout-ms";
+/// The node that ran the call.
+const NODE: HeaderName = HeaderName::from_static("shardloom-node");
+/// That node's HTTP address. A client can send later calls for the same key there directly.
+const NODE_HTTP: HeaderName = HeaderName::from_static("shardloom-node-http");
+/// The shard that the call ran on.
+const SHARD: HeaderName = HeaderName::from_static("shardloom-shard");
+/// The epoch that the call ran in.
+const EPOCH: HeaderName = HeaderName::from_static("shardloom-epoch");
+/// The workload version that ran the call.
+const VERSION: HeaderName = HeaderName::from_static("shardloom-workload-version");
+
+/// Marks a reply that was stored for an earlier request with the same idempotency key.
+const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
+
+/// Number of headers that a node adds to most responses: where the call ran, and the body's type and length.
+const ADDED_MAX: usize = 7;
+
+/// Hop-by-hop headers, and headers that the guest interface replaces.
+const HOP_BY_HOP: [&str; 12] = [
+    "connection",
+    "content-length",
+    "expect",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "trailers",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// Response headers that would affect all workloads, since they share one origin.
+const ORIGIN_WIDE: [&str; 5] =
+    ["alt-svc", "clear-site-data", "nel", "service-worker-allowed", "strict-transport-security"];
+
+fn is_forwardable(name: &str) -> bool {
+    !HOP_BY_HOP.contains(&name) && !name.starts_with(OWN_PREFIX) && name != REPLAYED.as_str()
+}
+
+/// Returns the request headers to pass to the guest. Removes hop-by-hop headers, headers listed in
+/// `connection`, Shardloom's own headers and API tokens. Keeps only the first `authorization` header, because
+/// nodes check no other.
+pub fn for_guest(headers: &HeaderMap, tokens: &AccessTokens) -> Vec<(String, String)> {
+    let connection_options: Vec<String> = headers
+        .get_all(header::CONNECTION)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','))
+        .map(|name| name.trim().to_ascii_lowercase())
+        .collect();
+    let mut forwarded_fields: Vec<(String, String)> = Vec::with_capacity(headers.len());
+    let checked = headers.get(header::AUTHORIZATION);
+    for (name, value) in headers {
+        if name == header::AUTHORIZATION && !checked.is_some_and(|checked| std::ptr::eq(checked, value)) {
+            continue;
+        }
+        let dropped = !is_forwardable(name.as_str())
+            || connection_options.iter().any(|dropped| dropped == name.as_str());
+        if dropped
+            || (name == header::AUTHORIZATION && token_secret::contains_token(value.as_bytes(), tokens))
+        {
+            continue;
+        }
+        let value = fields::to_text(value.as_bytes());
+        match forwarded_fields.last_mut() {
+            // HTTP/2 may send each cookie as a separate field, which guests do not expect. The iterator
+            // yields them consecutively.
+            Some((last, cookies)) if name == header::COOKIE && last == name.as_str() => {
+                cookies.extend(["; ", &value]);
+            }
+            _ => forwarded_fields.push((name.as_str().to_owned(), value)),
+        }
+    }
+    forwarded_fields
+}
+
+/// Returns the guest's headers to pass to the caller, without invalid headers and headers that a guest may
+/// not set.
+///
+/// `default_type` is the content type to use if the guest sets none.
+pub fn from_guest(headers: Vec<(String, String)>, default_type: Option<&'static str>) -> HeaderMap {
+    let mut forwarded_fields = HeaderMap::with_capacity(headers.len() + ADDED_MAX);
+    for (name, value) in headers {
+        match (HeaderName::try_from(name), HeaderValue::from_bytes(&fields::to_bytes(&value))) {
+            (Ok(name), Ok(value))
+                if is_forwardable(name.as_str()) && !ORIGIN_WIDE.contains(&name.as_str()) =>
+            {
+                forwarded_fields.append(name, value);
+            }
+            _ => {}
+        }
+    }
+    if let Some(kind) = default_type.filter(|_| !forwarded_fields.contains_key(header::CONTENT_TYPE)) {
+        forwarded_fields.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    }
+    forwarded_fields
+}
+
+/// Returns the response headers that the node itself has set.
+pub fn set_by_node(headers: &HeaderMap) -> HeaderMap {
+    let is_own = |name: &HeaderName| name.as_str().starts_with(OWN_PREFIX) || *name == REPLAYED;
+    let selected = headers.iter().filter(|(name, _)| is_own(name) || *name == header::RETRY_AFTER);
+    selected.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// Adds the headers that say where a call ran.
+pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &View) {
+    if let Ok(node) = HeaderValue::try_from(location.node.to_string()) {
+        headers.insert(NODE, node);
+    }
+    let member = view.members.get(&location.node);
+    if let Some(Ok(address)) = member.map(|member| HeaderValue::try_from(&member.http)) {
+        headers.insert(NODE_HTTP, address);
+    }
+    headers.insert(SHARD, HeaderValue::from(location.shard.0));
+    add_epoch(headers, location.epoch);
+    headers.insert(VERSION, HeaderValue::from(location.version));
+    if location.given == ReplySource::Before {
+        headers.insert(REPLAYED, HeaderValue::from_static("true"));
+    }
+}
+
+/// Adds the epoch that a response is based on.
+pub fn add_epoch(headers: &mut HeaderMap, epoch: Epoch) {
+    headers.insert(EPOCH, HeaderValue::from(epoch.0));
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_protocol::digest::Digest;
+
+    use super::*;
+
+    #[test]
+    fn strips_hop_by_hop_and_own_headers() {
+        let mut headers = HeaderMap::new();
+        for (name, value) in [
+            ("connection", "keep-alive, X-Mine"),
+            ("x-mine", "1"),
+            ("shardloom-timeout-ms", "5"),
+            ("transfer-encoding", "chunked"),
+            ("x-kept", "grüße"),
+        ] {
+            headers.insert(HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).unwrap());
+        }
+        let expected = vec![("x-kept".to_owned(), "grüße".to_owned())];
+        assert_eq!(for_guest(&headers, &AccessTokens::default()), expected);
+        headers.clear();
+        for cookie in ["a=1", "b=2"] {
+            headers.append("cookie", HeaderValue::from_static(cookie));
+        }
+        let joined = vec![("cookie".to_owned(), "a=1; b=2".to_owned())];
+        assert_eq!(for_guest(&headers, &AccessTokens::default()), joined);
+        headers.insert("x-bad", HeaderValue::from_bytes(b"\xff").unwrap());
+        let forwarded_fields = for_guest(&headers, &AccessTokens::default());
+        assert_eq!(from_guest(forwarded_fields, None)["x-bad"].as_bytes(), b"\xff", "whatever it means");
+    }
+
+    #[test]
+    fn strips_only_api_tokens() {
+        let tokens = AccessTokens::bootstrap(Digest(token_secret::digest(b"secret")), 1);
+        let with = |value| HeaderMap::from_iter([(header::AUTHORIZATION, HeaderValue::from_static(value))]);
+        for authorization in
+            ["Bearer secret", "Bearer  secret", "secret", "Bearer other, Bearer secret", "Bearer\tsecret"]
+        {
+            assert_eq!(for_guest(&with(authorization), &tokens), vec![], "{authorization:?}");
+        }
+        assert_eq!(for_guest(&with("Bearer other"), &tokens).len(), 1);
+        let mut two = with("Bearer other");
+        two.append(header::AUTHORIZATION, HeaderValue::from_static("Bearer secret"));
+        assert_eq!(for_guest(&two, &tokens), vec![("authorization".into(), "Bearer other".into())]);
+    }
+
+    #[test]
+    fn guest_cannot_set_reserved_headers() {
+        let pairs = [
+            ("shardloom-node", "x"),
+            ("clear-site-data", "\"*\""),
+            // A service worker with scope `/` would control the node's dashboard.
+            ("service-worker-allowed", "/"),
+            ("bad name", "x"),
+            ("x-a", "1"),
+            ("x-a", "2"),
+        ];
+        let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let headers = from_guest(pairs.into(), Some("application/octet-stream"));
+        assert_eq!(headers.get_all("x-a").iter().count(), 2);
+        assert_eq!(headers.len(), 3, "{headers:?}");
+        assert_eq!(headers[header::CONTENT_TYPE], "application/octet-stream");
+    }
+}

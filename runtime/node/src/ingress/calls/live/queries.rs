@@ -1,0 +1,88 @@
+//! `GET /v1/call/{workload}/{key}?method=NAME`: a query, feed or WebSocket. Also handles queries to all
+//! objects of a workload.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{RawQuery, Request, State};
+use axum::http::{HeaderValue, Method, header};
+use axum::response::{IntoResponse, Response};
+use futures::StreamExt;
+use shardloom_api::objects::AskQuery;
+use shardloom_objects::queries;
+use shardloom_protocol::live::QuerySource;
+use tokio::time::Instant;
+
+use super::subscription::StoredRequest;
+use super::{feed, upgrade};
+use crate::calls::call_kind::CallKind;
+use crate::ingress::admin_request::{PathParam, parse_query, read_body};
+use crate::ingress::auth::Authorized;
+use crate::ingress::calls::{CALL_PREFIX, CallTarget, DEFAULT_TYPE, respond};
+use crate::objects::inspect::object_scoped_workload;
+use crate::objects::live::all_objects;
+use crate::objects::live::queries::require_format_level;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// Handles a client's query, or opens a feed or WebSocket.
+pub async fn handle_query(
+    State(server): State<Arc<NodeServer>>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (started, target) = (Instant::now(), CallTarget::parse(&request, CALL_PREFIX, &server)?);
+    if upgrade::is_requested(request.headers()) {
+        return Ok(upgrade::open(server, target, request, started).await);
+    }
+    if !axum::body::HttpBody::is_end_stream(request.body()) {
+        let message =
+            "a GET request must not have a body: use POST with a method that is deployed with --read-only";
+        return Err(Problem::new(Code::BadRequest, message));
+    }
+    let parts = request.into_parts().0;
+    if parts.method == Method::GET && feed::is_requested(&parts.headers) {
+        return Ok(feed::open(
+            StoredRequest::new(server, target, parts.headers.clone()),
+            &parts.headers,
+            started,
+        )
+        .await);
+    }
+    require_format_level(&server).await?;
+    let stored = StoredRequest::new(server, target, parts.headers);
+    let result = stored.call(CallKind::Query(Arc::new(QuerySource::Client)), None).await;
+    let mut response = respond(&stored.server, &stored.target.workload, result, Some(DEFAULT_TYPE), started);
+    response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+/// `POST /v1/workloads/{name}/ask`
+pub async fn query_all(
+    State(server): State<Arc<NodeServer>>,
+    Authorized(by): Authorized,
+    PathParam(name): PathParam,
+    RawQuery(options): RawQuery,
+    body: Body,
+) -> Result<Response, Problem> {
+    let (options, body): (AskQuery, _) =
+        (parse_query(options.as_deref().unwrap_or_default())?, read_body(body).await?);
+    object_scoped_workload(&server, &name)?;
+    let checked = queries::check("", &options.method, &body);
+    checked.map_err(|message| Problem::new(Code::BadRequest, message.to_string()))?;
+    require_format_level(&server).await?;
+    server
+        .cluster
+        .record_audit(
+            &by,
+            (format!("query the objects of {name} with method {:?}", options.method), None),
+            None,
+        )
+        .await;
+    let lines = all_objects::lines(server, name, options, body).map(|line| {
+        let mut line = serde_json::to_vec(&line).unwrap_or_default();
+        line.push(b'\n');
+        Ok::<_, Infallible>(line)
+    });
+    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
+}

@@ -1,0 +1,396 @@
+//! One subscription, over a feed or a WebSocket: the client's query, which the node stores and re-runs, and
+//! its position in the event stream.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, header};
+use bytes::Bytes;
+use futures::stream::{self, Stream};
+use serde::Deserialize;
+use shardloom_api::calendar::now_unix_ms;
+use shardloom_api::calls::IDEMPOTENCY_HEADER;
+use shardloom_objects::feed::check_feed_key;
+use shardloom_objects::subscription::{ReadOutcome, Subscriber, Topics};
+use shardloom_protocol::live::{
+    CURSOR_HEADER, EventId, FEED_HEADER, FeedEvent, ObjectName, QuerySource, SocketId,
+};
+use shardloom_sharding::protocol::rules::AllRules;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::calls::call_kind::CallKind;
+use crate::calls::outcome::CallResponse;
+use crate::ingress::auth::bearer;
+use crate::ingress::calls::{CallTarget, execute};
+use crate::objects::live::queries::require_format_level;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::server::subscriptions::{Feed, FeedWaiter};
+use crate::view::SubscriptionBasis;
+
+/// Maximum time for which a reply authorizes a subscription. Catches subscribers that missed a recheck.
+const AUTHORIZATION_TTL_MAX: Duration = Duration::from_secs(600);
+/// Minimum time for which a reply authorizes a subscription, since JWTs are still accepted shortly after they
+/// expire.
+const AUTHORIZATION_TTL_MIN: Duration = Duration::from_secs(10);
+/// Interval at which an idle subscriber is sent its cursor. Proxies close idle connections after a minute or
+/// less.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
+/// Delay before a query is retried after a transient failure.
+const QUERY_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// A client's request, stored so that the node can repeat it.
+pub(crate) struct StoredRequest {
+    pub(crate) server: Arc<NodeServer>,
+    pub(crate) target: CallTarget,
+    headers: HeaderMap,
+}
+
+impl StoredRequest {
+    pub(crate) fn new(server: Arc<NodeServer>, target: CallTarget, mut headers: HeaderMap) -> StoredRequest {
+        for name in [IDEMPOTENCY_HEADER, header::TRANSFER_ENCODING.as_str(), header::CONTENT_LENGTH.as_str()]
+        {
+            headers.remove(name);
+        }
+        StoredRequest { server, target, headers }
+    }
+
+    pub(crate) fn object(&self) -> ObjectName {
+        ObjectName { workload: self.target.workload.clone(), key: self.target.key.clone() }
+    }
+
+    /// Executes the request as the given kind of call, with an optional body.
+    pub(crate) async fn call(&self, kind: CallKind, body: Option<Bytes>) -> Result<CallResponse, Problem> {
+        let mut target = CallTarget { kind, ..self.target.clone() };
+        let mut request = Request::new(Body::empty());
+        *request.headers_mut() = self.headers.clone();
+        if let Some(body) = body {
+            request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
+            *request.body_mut() = body.into();
+            if target.http.is_some() {
+                "POST".clone_into(&mut target.method);
+            }
+        }
+        let view = self.server.router.view_for_workload(&target.workload).await;
+        // Boxed, or every idle subscriber would hold the memory for this future.
+        Box::pin(execute(&self.server, &view, target, request)).await
+    }
+
+    /// Returns how long a reply authorizes the subscription: no longer than the JWT, which was verified for
+    /// that reply.
+    fn authorization_ttl(&self) -> Duration {
+        #[derive(Clone, Deserialize)]
+        struct Claims {
+            exp: f64,
+        }
+        let claims = bearer(&self.headers)
+            .and_then(|token| jsonwebtoken::dangerous::insecure_decode::<Claims>(token).ok());
+        let remaining = claims
+            .map(|token| Duration::from_secs((token.claims.exp as u64).saturating_sub(now_unix_ms() / 1000)));
+        remaining.unwrap_or(AUTHORIZATION_TTL_MAX).clamp(AUTHORIZATION_TTL_MIN, AUTHORIZATION_TTL_MAX)
+    }
+}
+
+/// A cursor as given to clients: the position in the feed, plus a digest of the topics received up to there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ClientCursor {
+    position: EventId,
+    topics: u32,
+}
+
+impl ClientCursor {
+    /// Parses the `Display` format.
+    pub(crate) fn parse(text: &str) -> Option<ClientCursor> {
+        let (position, topics) = text.trim().rsplit_once('-')?;
+        Some(ClientCursor { position: position.parse().ok()?, topics: u32::from_str_radix(topics, 16).ok()? })
+    }
+}
+
+impl fmt::Display for ClientCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:08x}", self.position, self.topics)
+    }
+}
+
+/// The next item to deliver to a subscriber.
+pub(crate) enum SubscriptionUpdate {
+    /// Events with their cursors. Ephemeral events have none.
+    Events(Vec<(Option<ClientCursor>, FeedEvent)>),
+    /// A new snapshot of the state, with its cursor.
+    State(ClientCursor, Bytes),
+    /// The current cursor, sent when the feed is idle.
+    Heartbeat(ClientCursor),
+    /// The object was notified that this WebSocket has closed.
+    Closed(SocketId),
+    /// The subscription has ended.
+    End(SubscriptionEnd),
+}
+
+/// The reason why a subscription ended.
+#[derive(Clone, Copy)]
+pub(crate) enum SubscriptionEnd {
+    /// The node is shutting down or disconnected, or the workload was undeployed.
+    Unavailable,
+    /// The query was re-run and rejected.
+    Rejected,
+    /// The query was re-run and failed.
+    Failed,
+}
+
+/// The result of a query that did not open a feed, to be returned like that of a plain call.
+pub(crate) type SubscribeFailure = Box<Result<CallResponse, Problem>>;
+
+/// Returns whether the same query is likely to succeed if retried shortly.
+pub(crate) fn is_transient(result: &Result<CallResponse, Problem>) -> bool {
+    match result {
+        Ok(CallResponse { result: outcome, .. }) => {
+            outcome.as_ref().is_ok_and(|reply| matches!(reply.status, 429 | 503))
+        }
+        Err(problem) => matches!(problem.code.status(), 429 | 503 | 504) || problem.code == Code::OwnerLost,
+    }
+}
+
+/// An active subscription to an object's feed.
+pub(crate) struct Subscription {
+    pub(crate) request: Arc<StoredRequest>,
+    feed: Arc<Feed>,
+    alarm: FeedWaiter,
+    subscriber: Subscriber,
+    /// The workload status under which the query ran, and the time at which its authorization expires.
+    authorization: (SubscriptionBasis, Instant),
+    /// The reason why reading stopped, which must be handled before any more events are read.
+    pending_stop: Option<ReadOutcome>,
+    /// The time at which the next heartbeat is due.
+    next_heartbeat: Instant,
+    _slot: SubscriberSlot,
+}
+
+/// Counts a subscriber against the limit and in the metrics until dropped.
+struct SubscriberSlot {
+    _permit: OwnedSemaphorePermit,
+    server: Arc<NodeServer>,
+}
+
+impl Drop for SubscriberSlot {
+    fn drop(&mut self) {
+        self.server.metrics.subscribers.dec();
+    }
+}
+
+/// A reply that allows its client to subscribe.
+struct AcceptedQuery {
+    answer: CallResponse,
+    subscriber: Subscriber,
+    authorization: (SubscriptionBasis, Instant),
+}
+
+impl Subscription {
+    /// Runs the client's query and subscribes. The subscription resumes at `after` if possible, and otherwise
+    /// starts right after the reply.
+    pub(crate) async fn open(
+        stored: StoredRequest,
+        after: Option<ClientCursor>,
+    ) -> Result<(Subscription, CallResponse), SubscribeFailure> {
+        let (server, reject) = (Arc::clone(&stored.server), |problem| Box::new(Err(problem)));
+        let checked = check_feed_key(&stored.target.key);
+        checked.map_err(|message| reject(Problem::new(Code::BadRequest, message.to_string())))?;
+        require_format_level(&server).await.map_err(reject)?;
+        let permit = Arc::clone(&server.subscriptions.permits)
+            .try_acquire_owned()
+            .ok()
+            .filter(|_| !is_unavailable(&server));
+        let full = "this node is not accepting subscribers: it is shutting down, is disconnected from the \
+            cluster, or has reached `limits.followers_max`";
+        let permit = permit.ok_or_else(|| reject(Problem::new(Code::Overloaded, full)))?;
+        server.metrics.subscribers.inc();
+        let slot = SubscriberSlot { _permit: permit, server };
+        // Register before running the query, so that notifications that overtake the reply are not lost.
+        let feed = slot.server.subscriptions.feed(stored.object());
+        let mut allowed =
+            run_query(&stored, &feed, after.map(|cursor| cursor.position), QueryInitiator::Client).await?;
+        if after.is_some_and(|cursor| {
+            cursor.position == allowed.subscriber.cursor() && cursor != client_cursor(&allowed.subscriber)
+        }) {
+            // The topics have changed, so the client needs a new snapshot and its cursor.
+            allowed = run_query(&stored, &feed, None, QueryInitiator::Node).await?;
+        }
+        let AcceptedQuery { answer, subscriber: follower, authorization: leave } = allowed;
+        let (next_heartbeat, alarm) = (Instant::now() + HEARTBEAT_INTERVAL, FeedWaiter::default());
+        Ok((
+            Subscription {
+                request: Arc::new(stored),
+                feed,
+                alarm,
+                subscriber: follower,
+                authorization: leave,
+                pending_stop: None,
+                next_heartbeat,
+                _slot: slot,
+            },
+            answer,
+        ))
+    }
+
+    pub(crate) fn cursor(&self) -> ClientCursor {
+        client_cursor(&self.subscriber)
+    }
+
+    /// Converts the subscription into a stream of updates.
+    pub(crate) fn into_updates(self) -> impl Stream<Item = SubscriptionUpdate> + Send {
+        stream::unfold(self, async |mut subscription| {
+            let update = subscription.next().await;
+            subscription.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+            Some((update, subscription))
+        })
+    }
+
+    async fn next(&mut self) -> SubscriptionUpdate {
+        let (server, feed) = (Arc::clone(&self.request.server), Arc::clone(&self.feed));
+        loop {
+            self.alarm.register(&feed);
+            if is_unavailable(&server) {
+                return SubscriptionUpdate::End(SubscriptionEnd::Unavailable);
+            }
+            let now = Instant::now();
+            if now >= self.authorization.1 || self.has_status_changed() {
+                self.pending_stop.get_or_insert(ReadOutcome::Recheck);
+            }
+            if self.pending_stop.is_none() {
+                let (mut events, topics) = (Vec::new(), self.subscriber.topics().digest());
+                let stop = self.subscriber.read(AllRules, &mut feed.chain(), |id, event| {
+                    events.push((id.map(|position| ClientCursor { position, topics }), event.clone()))
+                });
+                match stop {
+                    ReadOutcome::Wait => server.subscriptions.schedule_poll(&feed),
+                    ReadOutcome::Full => {}
+                    stop => self.pending_stop = Some(stop),
+                }
+                if !events.is_empty() {
+                    return SubscriptionUpdate::Events(events);
+                }
+            }
+            if now >= self.next_heartbeat {
+                return SubscriptionUpdate::Heartbeat(self.cursor());
+            }
+            match self.pending_stop {
+                Some(ReadOutcome::Closed(socket)) => {
+                    self.pending_stop = None;
+                    return SubscriptionUpdate::Closed(socket);
+                }
+                Some(stop) => match Box::pin(self.rerun_query(stop)).await {
+                    Some(update) => return update,
+                    None => continue,
+                },
+                None => tokio::select! {
+                    () = self.alarm.wait() => {}
+                    () = sleep_until(self.next_heartbeat.min(self.authorization.1)) => {}
+                    () = server.drain_token().cancelled() => {}
+                },
+            }
+        }
+    }
+
+    fn has_status_changed(&self) -> bool {
+        let now = self.request.server.cluster.view().subscription_basis(&self.feed.object.workload);
+        if bearer(&self.request.headers).is_some() {
+            now != self.authorization.0
+        } else {
+            !now.has_same_activation(&self.authorization.0)
+        }
+    }
+
+    /// Re-runs the query and returns the resulting update for the client, if any.
+    async fn rerun_query(&mut self, reason: ReadOutcome) -> Option<SubscriptionUpdate> {
+        let after = (reason == ReadOutcome::Recheck).then(|| self.subscriber.cursor());
+        let query = run_query(&self.request, &self.feed, after, QueryInitiator::Node);
+        let outcome = self.request.server.subscriptions.run_requery(&self.feed, query).await;
+        let AcceptedQuery { answer, subscriber, authorization } = match outcome.map_err(|result| *result) {
+            Ok(allowed) => allowed,
+            Err(result) if is_transient(&result) => {
+                sleep(QUERY_RETRY_DELAY).await;
+                return None;
+            }
+            Err(Err(problem)) if problem.code == Code::UnknownWorkload => {
+                return Some(SubscriptionUpdate::End(SubscriptionEnd::Unavailable));
+            }
+            Err(result) if has_failed(&result) => {
+                return Some(SubscriptionUpdate::End(SubscriptionEnd::Failed));
+            }
+            Err(_) => return Some(SubscriptionUpdate::End(SubscriptionEnd::Rejected)),
+        };
+        (self.authorization, self.pending_stop) = (authorization, None);
+        if after != Some(subscriber.cursor()) {
+            self.subscriber = subscriber;
+            return Some(SubscriptionUpdate::State(
+                self.cursor(),
+                answer.result.map(|reply| reply.body).unwrap_or_default(),
+            ));
+        }
+        if subscriber.topics() != self.subscriber.topics() {
+            // The reply reflects a later position than the subscriber's cursor.
+            self.pending_stop = Some(ReadOutcome::Gap);
+        }
+        None
+    }
+}
+
+fn client_cursor(subscriber: &Subscriber) -> ClientCursor {
+    ClientCursor { position: subscriber.cursor(), topics: subscriber.topics().digest() }
+}
+
+fn has_failed(result: &Result<CallResponse, Problem>) -> bool {
+    match result {
+        Ok(CallResponse { result: outcome, .. }) => outcome.as_ref().is_ok_and(|reply| reply.status >= 500),
+        Err(problem) => problem.code.status() >= 500,
+    }
+}
+
+/// The initiator of a subscriber's query.
+#[derive(PartialEq, Eq)]
+enum QueryInitiator {
+    Client,
+    Node,
+}
+
+fn is_unavailable(server: &NodeServer) -> bool {
+    server.is_shutting_down() || server.subscriptions.is_cut_off.load(Ordering::Relaxed)
+}
+
+async fn run_query(
+    stored: &StoredRequest,
+    feed: &Feed,
+    after: Option<EventId>,
+    initiator: QueryInitiator,
+) -> Result<AcceptedQuery, SubscribeFailure> {
+    let (view, ephemeral_count) = (stored.server.cluster.view(), feed.chain().ephemeral_count());
+    let query =
+        QuerySource::Follower { node: view.this_node, after, is_again: initiator == QueryInitiator::Node };
+    let result = stored.call(CallKind::Query(Arc::new(query)), None).await;
+    let reply = result.as_ref().ok().and_then(|answer| answer.result.as_ref().ok());
+    let Some(reply) = reply.filter(|reply| (200..300).contains(&reply.status)) else {
+        return Err(Box::new(result));
+    };
+    let position = reply.header(CURSOR_HEADER).and_then(|position| position.parse().ok());
+    let Some((topics, position)) = reply.header(FEED_HEADER).map(Topics::parse).zip(position) else {
+        let message = format!(
+            "the reply of {:?} does not allow subscriptions: the handler must set the header {FEED_HEADER} \
+             to a list of topics or *",
+            stored.target.method_or_path()
+        );
+        return Err(Box::new(Err(Problem::new(Code::BadRequest, message))));
+    };
+    let answer = result.map_err(|problem| Box::new(Err(problem)))?;
+    *feed.shard() = Some(answer.location.shard);
+    let authorization =
+        (view.subscription_basis(&stored.target.workload), Instant::now() + stored.authorization_ttl());
+    Ok(AcceptedQuery {
+        answer,
+        subscriber: Subscriber::new(position, topics, ephemeral_count),
+        authorization,
+    })
+}

@@ -1,0 +1,171 @@
+//! `/v1/send` and `/v1/sent`, where clients send messages and check their status, and
+//! `/v1/workloads/{name}/messages`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use shardloom_api::endpoint::encode_segment;
+use shardloom_api::messages::{
+    Acted, Change, FateQuery, ListQuery, ManyMessages, Messages, MessagesChanged, Sent,
+};
+use shardloom_protocol::call::Executed;
+use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::messages::SentStatus;
+use tokio::time::Instant;
+
+use super::web::key;
+use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond};
+use crate::access::{RunRequest, Trigger, check_access};
+use crate::calls::call_kind::CallKind;
+use crate::calls::follow_up::undelivered::MESSAGES_SINCE;
+use crate::cluster::builds;
+use crate::ingress::admin_request::{AdminRequest, parse_query};
+use crate::ingress::auth::{CATCH_UP_MAX, bearer};
+use crate::objects::messages::{listing, sent};
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// The path prefix for sending messages.
+pub(crate) const SEND_PREFIX: &str = "/v1/send/";
+/// The path prefix for checking a message's status.
+pub(crate) const SENT_PREFIX: &str = "/v1/sent/";
+
+/// `POST /v1/send/{workload}/{key}?method=NAME`
+pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
+    let started = Instant::now();
+    let target = match CallTarget::parse(&request, SEND_PREFIX, &server) {
+        Ok(target) => CallTarget { kind: CallKind::Send, ..target },
+        Err(problem) => return problem.into_response(),
+    };
+    if let Err(message) = builds::wait_for_level(&server.cluster, MESSAGES_SINCE).await {
+        return Problem::new(Code::Refused, format!("messages are not available yet: {message}"))
+            .into_response();
+    }
+    let (workload, key) = (target.workload.clone(), target.key.clone());
+    let view = server.router.view_for_workload(&workload).await;
+    let answer = async {
+        if let Some(http) = view.workloads.get(&workload).and_then(|found| found.spec.http.as_ref()) {
+            check_key_matches(&http.key_from, &target, request.headers())?;
+        }
+        execute(&server, &view, target, request).await
+    };
+    let answer = match answer.await {
+        Ok(answer) => answer,
+        failed => return respond(&server, &workload, failed, None, started),
+    };
+    let Ok(reply) = &answer.result else { return respond(&server, &workload, Ok(answer), None, started) };
+    let id = String::from_utf8_lossy(&reply.body).into_owned();
+    let location = format!("{SENT_PREFIX}{}/{}/{id}", encode_segment(&workload), encode_segment(&key));
+    let mut response = (StatusCode::ACCEPTED, Json(Sent { id })).into_response();
+    if let Ok(location) = HeaderValue::try_from(location) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    headers::add_location(response.headers_mut(), &answer.location, &view);
+    response
+}
+
+/// Checks that a message to a wasi:http component carries no conflicting key. The component receives the
+/// message as a request whose path is the message's method. If that request contains a key, it must match the
+/// message's key, or a client could use one key to reach another key's data.
+fn check_key_matches(key_from: &KeyFrom, target: &CallTarget, headers: &HeaderMap) -> Result<(), Problem> {
+    let path_and_query = target.method.strip_prefix('/').unwrap_or(&target.method);
+    let (path, query) =
+        path_and_query.split_once('?').map_or((path_and_query, None), |(path, query)| (path, Some(query)));
+    let embedded = key::explicit_key(key_from, &format!("/{path}"), query, headers)?;
+    match embedded.filter(|embedded| *embedded != target.key) {
+        None => Ok(()),
+        Some(embedded) => {
+            let message = format!(
+                "the message is for {:?}, but its {key_from} is {embedded:?}: they must be the same",
+                target.key
+            );
+            Err(Problem::new(Code::BadRequest, message))
+        }
+    }
+}
+
+/// `GET /v1/sent/{workload}/{key}/{id}?wait_ms=MS`
+pub async fn status(State(server): State<Arc<NodeServer>>, uri: Uri, headers: HeaderMap) -> Response {
+    lookup_status(&server, &uri, &headers).await.unwrap_or_else(Problem::into_response)
+}
+
+async fn lookup_status(
+    server: &NodeServer,
+    uri: &Uri,
+    request_headers: &HeaderMap,
+) -> Result<Response, Problem> {
+    let path = uri.path().strip_prefix(SENT_PREFIX).unwrap_or_default();
+    let parts: Vec<&str> = path.split('/').collect();
+    let &[workload, key, id] = &parts[..] else {
+        return Err(Problem::new(Code::UnknownRoute, "the path must be /v1/sent/WORKLOAD/KEY/ID"));
+    };
+    let FateQuery { wait_ms } = parse_query(uri.query().unwrap_or_default())?;
+    let (workload, key) = (percent_decode(workload, "the workload's name")?, percent_decode(key, "the key")?);
+    let view = server.cluster.view_when(|view| view.lease_live, Instant::now() + CATCH_UP_MAX).await;
+    if !view.lease_live {
+        return Err(Problem::new(
+            Code::NoLeader,
+            "cannot authorize the request because this node has no lease: retry, or use another node",
+        ));
+    }
+    if let Some(deployed) = view.workloads.get(&workload) {
+        // Only callers that could have sent the message may read its reply.
+        let version = server.router.version_for(&view, deployed, &key).await?;
+        let by = server.admission.identify(&version, bearer(request_headers)).await?;
+        check_access(&by, RunRequest::new(version, Trigger::MessageStatus, ""), &view.access)?;
+    }
+    // Its record may have expired after it was executed.
+    let unknown = || {
+        let detail = format!("there is no record of message {id} for {key:?}");
+        Problem::new(Code::NotFound, detail).executed(Executed::Unknown)
+    };
+    let message_id = u64::from_str_radix(id, 16).map_err(|_| unknown())?;
+    let until = Instant::now() + Duration::from_millis(wait_ms.min(server.timings.call_max_ms));
+    Ok(match sent::wait_for_status(server, (&workload, &key, message_id), until).await? {
+        SentStatus::Waits(_) if view.paused.contains(&workload) => {
+            let reason = format!("delivery is paused; run `shardloom resume {workload}` to resume it\n");
+            (StatusCode::ACCEPTED, reason).into_response()
+        }
+        SentStatus::Waits(last_error) => {
+            let message = last_error.map_or_else(String::new, |last_error| {
+                format!("the message will be retried: {last_error}\n")
+            });
+            (StatusCode::ACCEPTED, message).into_response()
+        }
+        SentStatus::Done(Some(reply)) => {
+            let mut response = Response::new(Body::from(reply.body));
+            *response.status_mut() = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::BAD_GATEWAY);
+            *response.headers_mut() = headers::from_guest(reply.headers, Some(DEFAULT_TYPE));
+            response
+        }
+        // The message was executed, but its reply was not stored.
+        SentStatus::Done(None) => StatusCode::NO_CONTENT.into_response(),
+        SentStatus::GivenUp(last_error) => return Err(Problem::new(Code::Failed, last_error)),
+        SentStatus::Unknown => return Err(unknown()),
+    })
+}
+
+/// `GET /v1/workloads/{name}/messages`
+pub async fn list(server: Arc<NodeServer>, request: AdminRequest<ListQuery>) -> Result<Messages, Problem> {
+    listing::list(&server, &request.parameter, request.query).await
+}
+
+/// `POST /v1/workloads/{name}/messages`
+pub async fn change(server: Arc<NodeServer>, request: AdminRequest<(), Change>) -> Result<Acted, Problem> {
+    listing::change(&server, &request.by, &request.parameter, request.body).await
+}
+
+/// `POST /v1/workloads/{name}/messages/many`
+pub async fn change_many(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), ManyMessages>,
+) -> Result<MessagesChanged, Problem> {
+    let changed =
+        listing::change_many(&server, &request.by, &request.parameter, request.body.changes).await?;
+    Ok(MessagesChanged { changed })
+}

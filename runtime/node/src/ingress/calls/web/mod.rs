@@ -1,0 +1,208 @@
+//! `ANY /w/{workload}/...`: requests to wasi:http components.
+
+pub mod key;
+pub(crate) mod session;
+pub(crate) mod stream;
+
+use std::sync::Arc;
+
+use axum::body::HttpBody as _;
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use shardloom_protocol::call::HttpTarget;
+use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::live::FEED_HEADER;
+use tokio::time::Instant;
+
+use super::live::subscription::StoredRequest;
+use super::live::{feed, upgrade};
+use super::{CallTarget, check_key, conformance, percent_decode, respond};
+use crate::calls::call_kind::CallKind;
+use crate::calls::router::find_workload::not_deployed;
+use crate::ingress::calls;
+use crate::ingress::forwarded::ForwardingInfo;
+use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX};
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::view::{View, Workload};
+
+/// Handles a request and relays the component's response.
+pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) -> Response {
+    let started = Instant::now();
+    if let Some(location) = trailing_slash_redirect(&request) {
+        return Redirect::temporary(&location).into_response();
+    }
+    let name = request.uri().path().strip_prefix(WEB_PREFIX).unwrap_or_default().split('/').next();
+    let view = server.router.view_for_workload(name.unwrap_or_default()).await;
+    let target = match parse_target(&server, &view, &request) {
+        Ok(target) => target,
+        Err(problem) => return problem.into_response(),
+    };
+    let host = request.extensions().get::<RoutedByHost>().map(|root| root.host.as_str());
+    let version = match resolve_version(&server, &view, &target, host).await {
+        Ok(version) => version,
+        Err(problem) => return respond(&server, &target.workload, Err(problem), None, started),
+    };
+    if upgrade::is_requested(request.headers()) {
+        return Box::pin(upgrade::open(server, target, request, started)).await;
+    }
+    let head = request.method() == Method::HEAD;
+    // Only the response shows whether this is a feed, since the component may stream events itself.
+    let feed_request = (request.method() == Method::GET && feed::is_requested(request.headers()))
+        .then(|| Box::new((target.clone(), request.headers().clone())));
+    let workload = target.workload.clone();
+    let session = session::strip_key(&target, request.headers_mut());
+    let executed = if version.streams() {
+        stream::execute(&server, &view, &version, target, request, started).await
+    } else {
+        calls::execute(&server, &view, target, request).await.map(|answer| (answer, None))
+    };
+    let (result, body) = match executed {
+        Ok((answer, body)) => (Ok(answer), body),
+        Err(problem) => (Err(problem), None),
+    };
+    let reply = result.as_ref().ok().and_then(|answer| answer.result.as_ref().ok());
+    if let Some(feed_request) = feed_request
+        && (reply.is_some_and(|reply| reply.header(FEED_HEADER).is_some())
+            || feed::is_transient_on_reconnect(&feed_request.1, &result))
+    {
+        drop(body);
+        let (target, headers) = *feed_request;
+        return Box::pin(feed::open(StoredRequest::new(server, target, headers.clone()), &headers, started))
+            .await;
+    }
+    let is_streamed = body.is_some();
+    // The length of a buffered body is computed instead.
+    let uses_component_length = |status: u16| head || is_streamed || status == StatusCode::NOT_MODIFIED;
+    let reply_header = |name: &HeaderName| {
+        let value = reply?.headers.iter().find(|(given, _)| given == name.as_str())?;
+        HeaderValue::from_str(&value.1).ok()
+    };
+    let length =
+        reply.filter(|reply| uses_component_length(reply.status)).and(reply_header(&header::CONTENT_LENGTH));
+    let trailer = reply_header(&header::TRAILER).filter(|_| is_streamed);
+    let mut response = respond(&server, &workload, result, None, started);
+    if let Some(session) = session {
+        session.append_key(response.headers_mut());
+    }
+    if let Some(body) = body {
+        *response.body_mut() = body;
+    }
+    for (name, value) in [(header::CONTENT_LENGTH, length), (header::TRAILER, trailer)] {
+        if let Some(value) = value {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    conformance::strip_body(&mut response, head);
+    response
+}
+
+/// Returns the version that runs for the request's key. `host` is the `--host` that routed the request, if
+/// any: a canary and the current version each serve only their own hosts.
+async fn resolve_version(
+    server: &NodeServer,
+    view: &View,
+    target: &CallTarget,
+    host: Option<&str>,
+) -> Result<Arc<Workload>, Problem> {
+    let version = server.router.version_by_name(view, &target.workload, &target.key).await?;
+    match host {
+        Some(host) if !version.spec.hosts.iter().any(|own| own.as_str() == host) => {
+            let (name, number) = (&version.name, version.version);
+            let detail = format!("version {number} of {name} serves this key, but has no `--host {host}`");
+            Err(Problem::new(Code::UnknownRoute, detail))
+        }
+        _ => Ok(version),
+    }
+}
+
+/// Returns the redirect target for a workload root that was requested without a trailing slash, so that
+/// relative links resolve correctly.
+fn trailing_slash_redirect(request: &Request) -> Option<String> {
+    let name = request.uri().path().strip_prefix(WEB_PREFIX).filter(|name| !name.contains('/'))?;
+    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+    // Relative, because a proxy may expose this location under another path.
+    (matches!(*request.method(), Method::GET | Method::HEAD) && !name.is_empty())
+        .then(|| format!("{name}/{query}"))
+}
+
+/// Returns whether a request looks like a CORS preflight. A preflight has no body and omits the header or
+/// cookie that holds the key.
+pub(crate) fn is_preflight(request: &Request) -> bool {
+    *request.method() == Method::OPTIONS
+        && request.headers().contains_key(header::ORIGIN)
+        && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
+        && request.body().is_end_stream()
+}
+
+fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<CallTarget, Problem> {
+    let uri = request.uri();
+    let rest = uri.path().strip_prefix(WEB_PREFIX).unwrap_or_default();
+    let (name, path) = match rest.split_once('/') {
+        Some((name, path)) => (name, format!("/{path}")),
+        None => (rest, "/".to_owned()),
+    };
+    let name = percent_decode(name, "the workload's name")?;
+    let workload = view.workloads.get(&name).ok_or_else(|| not_deployed(view, &name))?;
+    let key = match &workload.spec.http {
+        Some(http) if is_preflight(request) => {
+            let with_fallback = KeyFrom::OrRandom(Box::new(http.key_from.clone()));
+            key::find(&with_fallback, &path, uri.query(), request.headers())?
+        }
+        Some(http) => key::find(&http.key_from, &path, uri.query(), request.headers())?,
+        // A shard handler. The request is rejected later with the correct URL for calls.
+        None => String::new(),
+    };
+    check_key(&key, server)?;
+    let path_and_query = match uri.query() {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    };
+    let base = match request.extensions().get::<RoutedByHost>() {
+        Some(_) => String::new(),
+        None => {
+            format!("{WEB_PREFIX}{}", uri.path()[WEB_PREFIX.len()..].split('/').next().unwrap_or_default())
+        }
+    };
+    let trusted = server.http.get().map_or(&[][..], |http| &http.trusted_proxies);
+    let forwarding = ForwardingInfo::from_request(request, trusted);
+    let forwarded_host = forwarding.host.as_deref().and_then(|host| host.parse::<Authority>().ok());
+    let host = match forwarded_host {
+        Some(host) => host.as_str().to_owned(),
+        None => authority(request, view)?,
+    };
+    let tls = forwarding.scheme == "https";
+    let forwarded_headers = forwarding.into_headers(&base, &host);
+    let http = HttpTarget { tls, authority: host, path_and_query };
+    let key_from = workload.spec.http.as_ref().map(|http| http.key_from.clone());
+    let method = request.method().as_str().to_owned();
+    let is_preflight = is_preflight(request);
+    let kind = CallKind::Call;
+    Ok(CallTarget {
+        workload: name,
+        key,
+        key_from,
+        method,
+        http: Some(http),
+        kind,
+        forwarded_headers,
+        is_preflight,
+    })
+}
+
+/// Returns the host that the request is addressed to.
+fn authority(request: &Request, view: &View) -> Result<String, Problem> {
+    let bad = |message: &str| Problem::new(Code::BadRequest, message);
+    if let Some(authority) = request.uri().authority() {
+        return Ok(authority.as_str().to_owned());
+    }
+    let Some(host) = request.headers().get(header::HOST) else {
+        // HTTP/1.0 has no host header, so use this node's address.
+        let own = view.members.get(&view.this_node).filter(|_| request.version() < Version::HTTP_11);
+        return own.map(|own| own.http.clone()).ok_or_else(|| bad("a host header is required"));
+    };
+    let host = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok());
+    host.map(|host| host.as_str().to_owned()).ok_or_else(|| bad("the host header is invalid"))
+}

@@ -1,0 +1,164 @@
+//! Sessions whose ID the component assigns itself, in a response header or cookie.
+//!
+//! The first request of a session has no key, so it gets a generated one, under which the component stores
+//! the session's state. To route later requests there, the node appends the key to the session ID in the
+//! response, and strips it from each request. The component only sees its own IDs.
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use sha2::{Digest, Sha256};
+use shardloom_protocol::key_from::KeyFrom;
+
+use crate::ingress::calls::CallTarget;
+
+/// Separates the component's session ID from the key. Valid in both cookies and headers.
+const SEPARATOR: char = '~';
+
+/// Number of hex digits in a session key, enough to avoid collisions.
+const KEY_CHARS: usize = 16;
+
+/// The location of a request's session ID, and the session's key.
+pub(crate) struct Session {
+    part: KeyFrom,
+    key: String,
+}
+
+/// Derives a session key from `text`.
+pub(crate) fn derive_key(text: &str) -> String {
+    let digest: [u8; 32] = Sha256::digest(text).into();
+    digest[..KEY_CHARS / 2].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Splits a value into the component's session ID and the key, if a node has appended one.
+pub(crate) fn split_key(value: &str) -> Option<(&str, &str)> {
+    let is_digit = |c: char| c.is_ascii_digit() || ('a'..='f').contains(&c);
+    value.rsplit_once(SEPARATOR).filter(|(_, key)| key.len() == KEY_CHARS && key.chars().all(is_digit))
+}
+
+/// Strips the key from the session ID in a request's headers, if the component assigns session IDs.
+pub(crate) fn strip_key(target: &CallTarget, headers: &mut HeaderMap) -> Option<Session> {
+    let Some(KeyFrom::FromResponse(part)) = &target.key_from else { return None };
+    let session_id = |value: &str| split_key(value).map(|(session_id, _)| session_id.to_owned());
+    match part.as_ref() {
+        KeyFrom::Cookie(name) => map_header(headers, &header::COOKIE, |line| {
+            let pairs = line
+                .split(';')
+                .map(|pair| map_cookie(pair, name, session_id).unwrap_or_else(|| pair.to_owned()));
+            Some(pairs.collect::<Vec<_>>().join(";"))
+        }),
+        part => map_key_header(part, headers, session_id),
+    }
+    Some(Session { part: part.as_ref().clone(), key: target.key.clone() })
+}
+
+impl Session {
+    /// Appends the key to the session ID, if the response sets one.
+    pub(crate) fn append_key(&self, headers: &mut HeaderMap) {
+        // An empty value deletes a cookie.
+        let with_key = |value: &str| (!value.is_empty()).then(|| format!("{value}{SEPARATOR}{}", self.key));
+        match &self.part {
+            KeyFrom::Cookie(name) => map_header(headers, &header::SET_COOKIE, |line| {
+                let (pair, attributes) = line.split_at(line.find(';').unwrap_or(line.len()));
+                map_cookie(pair, name, with_key).map(|pair| pair + attributes)
+            }),
+            part => map_key_header(part, headers, with_key),
+        }
+    }
+}
+
+/// Replaces the value of a `name=value` cookie pair, if it has the given name.
+fn map_cookie(pair: &str, name: &str, value: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let (given, old) = pair.split_once('=').filter(|(given, _)| given.trim() == name)?;
+    value(old.trim()).map(|new| format!("{given}={new}"))
+}
+
+fn map_key_header(part: &KeyFrom, headers: &mut HeaderMap, new: impl Fn(&str) -> Option<String>) {
+    if let KeyFrom::Header(name) = part
+        && let Ok(name) = name.parse()
+    {
+        map_header(headers, &name, new);
+    }
+}
+
+/// Replaces each value of a header with the result of `new`. Values for which it returns `None` are kept.
+fn map_header(headers: &mut HeaderMap, name: &HeaderName, new: impl Fn(&str) -> Option<String>) {
+    let lines: Vec<HeaderValue> = headers.get_all(name).iter().cloned().collect();
+    headers.remove(name);
+    for line in lines {
+        let changed = std::str::from_utf8(line.as_bytes()).ok().and_then(&new);
+        headers.append(name.clone(), changed.and_then(|text| text.parse().ok()).unwrap_or(line));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_protocol::call::HttpTarget;
+
+    use super::*;
+    use crate::calls::call_kind::CallKind;
+
+    const KEY: &str = "00112233445566ff";
+
+    fn target(from: &str) -> CallTarget {
+        CallTarget {
+            workload: "w".into(),
+            key: KEY.into(),
+            method: "GET".into(),
+            key_from: Some(from.parse().unwrap()),
+            http: None::<HttpTarget>,
+            kind: CallKind::Call,
+            forwarded_headers: Vec::new(),
+            is_preflight: false,
+        }
+    }
+
+    fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
+        lines.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect()
+    }
+
+    /// Returns the request as the component sees it, and the response as the caller sees it.
+    fn round_trip(
+        from: &str,
+        request: &[(&'static str, &str)],
+        response: &[(&'static str, &str)],
+    ) -> [HeaderMap; 2] {
+        let (mut request, mut response) = (headers(request), headers(response));
+        if let Some(session) = strip_key(&target(from), &mut request) {
+            session.append_key(&mut response);
+        }
+        [request, response]
+    }
+
+    #[test]
+    fn key_is_hidden_from_component() {
+        let carried = format!("s~1~{KEY}");
+        let from = "header:mcp-session-id,from-response";
+        let line = |value: &'static str| [("mcp-session-id", value)];
+        let carried = [("mcp-session-id", carried.as_str())];
+        assert_eq!(round_trip(from, &carried, &line("s~1")), [headers(&line("s~1")), headers(&carried)]);
+        let cookies = [("cookie", format!("a=b~{KEY}; sid=s~{KEY}; c"))];
+        let cookies = cookies.each_ref().map(|(name, value)| (*name, value.as_str()));
+        let given = [
+            ("set-cookie", "a=1; Path=/"),
+            ("set-cookie", "sid=s; Path=/; HttpOnly"),
+            ("set-cookie", "sid="),
+        ];
+        let [request, response] = round_trip("cookie:sid,from-response", &cookies, &given);
+        assert_eq!(request["cookie"], format!("a=b~{KEY}; sid=s; c"));
+        let lines: Vec<_> = response.get_all("set-cookie").iter().collect();
+        assert_eq!(lines, ["a=1; Path=/", &format!("sid=s~{KEY}; Path=/; HttpOnly"), "sid="]);
+        // Without `from-response`, values are unchanged.
+        assert_eq!(round_trip("cookie:sid", &cookies, &given), [headers(&cookies), headers(&given)]);
+    }
+
+    #[test]
+    fn only_valid_suffix_is_a_key() {
+        assert_eq!(split_key("s~0011223344556677"), Some(("s", "0011223344556677")));
+        for value in ["s", "s~", "s~00", "s~0011223344556677~", "s~001122334455667G", "0011223344556677"] {
+            assert_eq!(split_key(value), None, "{value}");
+        }
+        assert_eq!(
+            split_key(&format!("s~{}", derive_key("any text"))).map(|(session_id, _)| session_id),
+            Some("s")
+        );
+    }
+}

@@ -1,0 +1,163 @@
+//! Streamed requests to wasi:http components. Neither body is ever fully buffered, here or on the way to and
+//! from the guest.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header;
+use bytes::Bytes;
+use futures::stream;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody};
+use shardloom_protocol::call::GuestRequest;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use crate::admission::KeyPermit;
+use crate::calls::idempotency;
+use crate::calls::in_flight::InFlightPermit;
+use crate::calls::outcome::CallResponse;
+use crate::calls::route_state::CallRequest;
+use crate::calls::streamed_bodies::StreamedBodies;
+use crate::ingress::auth::bearer;
+use crate::ingress::calls::{self, AdmittedCall, CallTarget, content_length, grpc, headers};
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::view::{View, Workload};
+
+/// Bytes that a streamed call counts against the in-flight limit: the amount of both bodies that a connection
+/// and a guest buffer at once.
+const RESERVED_BYTES: u64 = 512 << 10;
+
+/// Maximum number of response chunks, of about 64 KiB each, queued for the caller. A guest that gets further
+/// ahead waits.
+const CHUNKS_MAX: usize = 2;
+
+/// Executes a request. Returns the answer, and the response body if the guest streams it. Errors occur before
+/// the response head.
+pub(crate) async fn execute(
+    server: &NodeServer,
+    view: &View,
+    workload: &Arc<Workload>,
+    target: CallTarget,
+    request: Request,
+    started: Instant,
+) -> Result<(CallResponse, Option<Body>), Problem> {
+    let deadline = started + calls::timeout(server, workload, request.headers())?;
+    if request.headers().contains_key(idempotency::HEADER) {
+        let message = format!(
+            "{} streams its responses, so they cannot be stored for retries: omit {}",
+            target.workload,
+            idempotency::HEADER
+        );
+        return Err(Problem::new(Code::BadRequest, message));
+    }
+    let AdmittedCall { headers: mut guest_headers, by, permit } =
+        calls::admit(server, view, workload, &target, request.headers()).await?;
+    let reservation = server.router.in_flight.enter(RESERVED_BYTES)?;
+    let declared_length = content_length(request.headers())?;
+    if let Some(bytes) = declared_length.filter(|_| request.headers().contains_key(header::CONTENT_LENGTH)) {
+        guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), bytes.to_string()));
+    }
+    let idle_max = Duration::from_millis(server.timings.body_idle_ms);
+    let (parts, received) = mpsc::channel(CHUNKS_MAX);
+    let path_and_query = request.uri().path_and_query().map_or_else(String::new, ToString::to_string);
+    let (head, body) = request.into_parts();
+    let body = request_body(body, idle_max);
+    let exchange = Arc::new(StreamedBodies::new(BodyStreams { body, parts, idle_max }, path_and_query));
+    let (version, CallTarget { workload, key, key_from, method, http, kind: errand, .. }) =
+        (workload, target);
+    let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
+    let request = GuestRequest { key, method, headers: guest_headers, body: Bytes::new(), http };
+    let open_call = server.router.begin();
+    let call_request = CallRequest {
+        id: open_call.id(),
+        workload,
+        key_from,
+        request: Arc::new(request),
+        kind: errand,
+        identity: by,
+        bodies: Some(Arc::clone(&exchange)),
+        in_flight: None,
+        deadline,
+    };
+    let result = calls::dispatch(server, version, bearer(&head.headers), call_request).await;
+    drop(open_call);
+    if let Some(span) = span {
+        // The span ends with the response head.
+        calls::end_span(span, &result);
+    }
+    let answer = result?;
+    let body = exchange.is_taken().then(|| match &answer.result {
+        // A Trailers-Only response: the client expects the stream to end with the head.
+        Ok(head) if grpc::is_trailers_only(&head.headers) => Body::empty(),
+        _ => response_body(received, (reservation, permit)),
+    });
+    Ok((answer, body))
+}
+
+/// Streams the request body. Fails if it stalls while the guest is waiting for it.
+fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
+    let frames = stream::try_unfold(body, move |mut body| async move {
+        match timeout(idle_max, body.frame()).await {
+            Ok(None) => Ok(None),
+            Ok(Some(Ok(frame))) => Ok(Some((frame, body))),
+            Ok(Some(Err(error))) => Err(BodyError::Aborted(error.to_string())),
+            Err(_) => Err(BodyError::Idle(idle_max)),
+        }
+    });
+    StreamBody::new(frames).boxed_unsync()
+}
+
+/// Streams the guest's response body. Dropping it stops the guest.
+fn response_body(received: mpsc::Receiver<BodyPart>, guards: (InFlightPermit, Option<KeyPermit>)) -> Body {
+    let parts = stream::try_unfold((received, guards), |(mut received, guards)| async move {
+        match received.recv().await {
+            Some(BodyPart::Data(bytes)) => Ok(Some((Frame::data(bytes), (received, guards)))),
+            Some(BodyPart::Trailers(fields)) => {
+                let trailers = headers::from_guest(fields, None);
+                Ok(Some((Frame::trailers(trailers), (received, guards))))
+            }
+            Some(BodyPart::End) => Ok(None),
+            None => Err(io::Error::other("the component did not finish its response")),
+        }
+    });
+    Body::new(StreamBody::new(parts))
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus_client::metrics::gauge::Gauge;
+
+    use super::*;
+    use crate::calls::in_flight::InFlightLimiter;
+
+    #[tokio::test]
+    async fn unfinished_response_fails_and_releases_reservation() {
+        let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
+        for (last, is_complete) in [(Some(BodyPart::End), true), (None, false)] {
+            let (parts, received) = mpsc::channel(CHUNKS_MAX);
+            let body = response_body(received, (in_flight.enter(RESERVED_BYTES).unwrap(), None));
+            parts.send(BodyPart::Data(Bytes::from_static(b"some"))).await.unwrap();
+            if let Some(last) = last {
+                parts.send(last).await.unwrap();
+            }
+            drop(parts);
+            assert_eq!(in_flight.calls(), 1);
+            assert_eq!(body.collect().await.is_ok(), is_complete);
+            assert_eq!(in_flight.calls(), 0);
+        }
+    }
+
+    #[tokio::test]
+    async fn stalled_request_body_fails() {
+        let stalled = Body::from_stream(stream::pending::<Result<Bytes, io::Error>>());
+        let idle_max = Duration::from_millis(20);
+        let error = request_body(stalled, idle_max).collect().await.unwrap_err();
+        assert_eq!(error, BodyError::Idle(idle_max));
+    }
+}

@@ -1,0 +1,124 @@
+//! Middleware that every request on the client address passes before routing: host mapping, conformance
+//! checks and origin checks.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::Router;
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{Request, State};
+use axum::http::{Method, header};
+use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
+use tower::Service;
+
+use super::auth::PublicPaths;
+use super::calls::error_headers::ErrorHeaders;
+use super::calls::{self, CALL_PREFIX, conformance, grpc};
+use super::cross_origin::{self, CorsRoutes};
+use super::{access_log, hosts};
+use crate::server::NodeServer;
+
+/// The service that handles all client requests. Cheap to clone.
+#[derive(Clone)]
+pub struct IngressService(Arc<IngressRoutes>);
+
+struct IngressRoutes {
+    server: Arc<NodeServer>,
+    client_routes: Router,
+    admin_routes: Router,
+    cors_routes: Option<CorsRoutes>,
+    public_paths: PublicPaths,
+}
+
+impl IngressService {
+    pub(super) fn new(
+        server: Arc<NodeServer>,
+        client_routes: Router,
+        admin_routes: Router,
+        public_paths: PublicPaths,
+    ) -> IngressService {
+        let cors_routes =
+            server.http.get().and_then(|http| CorsRoutes::new(&http.origins, &public_paths, &client_routes));
+        IngressService(Arc::new(IngressRoutes {
+            server,
+            client_routes,
+            admin_routes,
+            cors_routes,
+            public_paths,
+        }))
+    }
+}
+
+impl Service<Request> for IngressService {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let routes = Arc::clone(&self.0);
+        if routes.server.http.get().is_some_and(|http| http.access_log) {
+            return Box::pin(access_log::log_request(request, |request| routes.handle(request)));
+        }
+        Box::pin(routes.handle(request))
+    }
+}
+
+impl IngressRoutes {
+    async fn handle(self: Arc<Self>, request: Request) -> Result<Response, Infallible> {
+        let server = &self.server;
+        if hosts::authority_of(&request).is_some_and(|host| server.admin.matches_authority(host)) {
+            return self.admin_routes.clone().call(request).await;
+        }
+        let (trusted, origins) =
+            server.http.get().map(|http| (&http.trusted_proxies[..], &http.origins[..])).unwrap_or_default();
+        let view = server.cluster.view();
+        // A workload may have its own host.
+        let request = hosts::route_by_host(&view, request, trusted);
+        let error_headers = ErrorHeaders::for_request(server, &view, &request);
+        drop(view);
+        if let Some(response) =
+            error_headers.as_ref().and_then(|error_headers| error_headers.preflight(&request))
+        {
+            return Ok(response);
+        }
+        let grpc_type = grpc::content_type(request.headers());
+        let checked = conformance::check(&request)
+            .and_then(|()| cross_origin::check(&request, &self.public_paths, origins));
+        let cors_routes = self.cors_routes.as_ref().filter(|cors| cors.applies_to(request.uri().path()));
+        let response = match (checked, cors_routes) {
+            (Err(problem), _) if request.method() == Method::HEAD => {
+                with_length(problem.into_response()).map(|_| Body::empty())
+            }
+            (Err(problem), _) => problem.into_response(),
+            (Ok(()), Some(cors)) => cors.routes.clone().call(request).await?,
+            // Fast path: most requests are calls, whose handler parses the path itself, so skip the router.
+            (Ok(()), None) if is_call(&request) => {
+                with_length(calls::call(State(Arc::clone(server)), request).await)
+            }
+            (Ok(()), None) => self.client_routes.clone().call(request).await?,
+        };
+        let response = grpc::translate_error(response, grpc_type);
+        Ok(match error_headers {
+            Some(error_headers) => error_headers.apply(response),
+            None => response,
+        })
+    }
+}
+
+fn is_call(request: &Request) -> bool {
+    request.method() == Method::POST && request.uri().path().starts_with(CALL_PREFIX)
+}
+
+/// Sets `content-length`, as the router would.
+fn with_length(mut response: Response) -> Response {
+    if let Some(bytes) = response.body().size_hint().exact() {
+        response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
+    }
+    response
+}

@@ -1,0 +1,174 @@
+//! The node's routes: maps each endpoint in `shardloom-api` to its handler.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::Uri;
+use axum::routing::get;
+use shardloom_api as api;
+
+use super::admin_api::{
+    access, audit, backup, certificates, components, events, health, logs, nodes, object_location,
+    operations, plans, repair, restore, secrets, settings, status, timers, traffic, weigher, why, workloads,
+};
+use super::auth::PublicPaths;
+use super::calls::live::queries;
+use super::calls::{self, login, messages, web};
+use super::dashboard;
+use super::middleware::IngressService;
+use super::table::RouteTable;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// Returns the routes of the admin address, which serves no workloads.
+pub fn for_admin(server: &Arc<NodeServer>) -> Router {
+    let (api, public_paths) = api(server);
+    dashboard::admin_router(Arc::clone(server), public_paths, api.with_state(Arc::clone(server)))
+}
+
+/// Returns the routes of the client address, for workloads and the API.
+pub fn for_clients(server: &Arc<NodeServer>) -> IngressService {
+    let (api, public_paths) = api(server);
+    let admin = dashboard::admin_router(
+        Arc::clone(server),
+        public_paths.clone(),
+        api.clone().with_state(Arc::clone(server)),
+    );
+    // Dashboard files, which are not API endpoints.
+    let api = api.route("/", get(dashboard::redirect)).route("/page/{name}", get(dashboard::redirect));
+    IngressService::new(Arc::clone(server), api.with_state(Arc::clone(server)), admin, public_paths)
+}
+
+/// Returns the router for all endpoints, and the paths that need no token.
+fn api(server: &Arc<NodeServer>) -> (Router<Arc<NodeServer>>, PublicPaths) {
+    let table = table(Arc::clone(server));
+    let public_paths = PublicPaths::from_operations(table.operations());
+    (
+        table.into_router().0.method_not_allowed_fallback(method_not_allowed).fallback(unknown_route),
+        public_paths,
+    )
+}
+
+/// Builds the route table.
+pub fn table(server: Arc<NodeServer>) -> RouteTable {
+    let table = RouteTable::new(server)
+        .serve_under("/v1/call/{*rest}", &api::calls::CALL, calls::call)
+        .serve_under("/v1/call/{*rest}", &api::calls::QUERY, queries::handle_query)
+        .serve_under("/v1/send/{*rest}", &api::messages::SEND, messages::send)
+        .serve_under("/v1/sent/{*rest}", &api::messages::RESULT, messages::status)
+        .serve_under("/w/{*rest}", &api::calls::WEB, web::serve)
+        .serve_under("/.well-known/oauth-protected-resource/{*rest}", &api::calls::LOGIN, login::login)
+        .serve(&api::health::HEALTHZ, health::healthz)
+        .serve(&api::health::READYZ, health::readyz)
+        .serve(&api::health::METRICS, health::metrics);
+    let table = add_monitoring_routes(table);
+    let table = add_workload_routes(table);
+    let table = add_cluster_routes(table);
+    add_backup_routes(table).with_openapi()
+}
+
+/// Adds the endpoints for cluster status and shard placement.
+fn add_monitoring_routes(table: RouteTable) -> RouteTable {
+    table
+        .json(&api::status::STATUS, status::status)
+        .json(&api::nodes::NODES, status::nodes)
+        .json(&api::nodes::ADDRESSES, status::addresses)
+        .json(&api::shards::SHARDS, status::shards)
+        .json(&api::why::WHY, why::why)
+        .json(&api::moves::MOVES, status::moves)
+        .json(&api::certificates::CERTIFICATES, certificates::show)
+        .json(&api::audit::AUDIT, audit::audit)
+        .serve(&api::traffic::TRAFFIC, traffic::traffic)
+        .serve(&api::logs::LOGS, logs::logs)
+        .serve(&api::events::EVENTS, events::events)
+}
+
+/// Adds the endpoints for components, workloads and weighers.
+fn add_workload_routes(table: RouteTable) -> RouteTable {
+    table
+        .serve(&api::components::UPLOAD, components::upload)
+        .serve(&api::components::DOWNLOAD, components::download)
+        .json(&api::workloads::LIST, workloads::list)
+        .json(&api::workloads::SHOW, workloads::show)
+        .json(&api::workloads::DEPLOY, workloads::deploy)
+        .json(&api::workloads::UNDEPLOY, workloads::undeploy)
+        .json(&api::workloads::STATE, workloads::state)
+        .json(&api::objects::LIST, workloads::objects)
+        .json(&api::objects::ROWS, workloads::rows)
+        .serve(&api::objects::QUERY_ALL, queries::query_all)
+        .serve(&api::location::LOCATION, object_location::locate)
+        .json(&api::objects::EDIT_ROWS, workloads::edit_rows)
+        .json(&api::objects::ERASE, workloads::erase)
+        .serve(&api::objects::REPLACE, restore::object)
+        .json(&api::secrets::LIST, secrets::list)
+        .json(&api::secrets::CHANGE, secrets::change)
+        .json(&api::timers::LIST, timers::list)
+        .json(&api::timers::CHANGE, timers::change)
+        .json(&api::timers::CHANGE_MANY, timers::change_many)
+        .json(&api::messages::LIST, messages::list)
+        .json(&api::messages::CHANGE, messages::change)
+        .json(&api::messages::CHANGE_MANY, messages::change_many)
+        .json(&api::timers::PAUSE, timers::pause)
+        .json(&api::timers::RESUME, timers::resume)
+        .json(&api::workloads::PROMOTE, workloads::promote)
+        .json(&api::workloads::ROLL_BACK, workloads::roll_back)
+        .json(&api::weigher::SHOW, weigher::show)
+        .json(&api::weigher::SET, weigher::set)
+        .json(&api::weigher::UNSET, weigher::unset)
+        .json(&api::weigher::RUN, weigher::run)
+}
+
+/// Adds the endpoints for cluster administration.
+fn add_cluster_routes(table: RouteTable) -> RouteTable {
+    table
+        .json(&api::access::ME, access::me)
+        .json(&api::access::JOIN_TOKEN, nodes::create_token)
+        .json(&api::access::LIST, access::list)
+        .json(&api::access::CREATE, access::create)
+        .json(&api::access::REVOKE, access::revoke)
+        .json(&api::certificates::ROTATE, certificates::rotate)
+        .json(&api::nodes::STEP_DOWN, nodes::step_down)
+        .json(&api::nodes::ADD, nodes::add)
+        .json(&api::nodes::DRAIN, nodes::drain)
+        .json(&api::nodes::REMOVE, nodes::remove)
+        .json(&api::nodes::QUARANTINE, nodes::quarantine)
+        .json(&api::nodes::RELEASE, nodes::release)
+        .json(&api::settings::SHOW, settings::show)
+        .json(&api::settings::SET, settings::set)
+        .json(&api::plan::PLAN, plans::plan)
+        .json(&api::plan::REBALANCE, plans::rebalance)
+        .json(&api::repair::DAMAGED, repair::show)
+        .json(&api::repair::REPAIR, repair::repair)
+}
+
+/// Adds the endpoints for backup and restore.
+fn add_backup_routes(table: RouteTable) -> RouteTable {
+    table
+        .json(&api::backup::NAMES, backup::names)
+        .json(&api::backup::DELETIONS, backup::deletions)
+        .json(&api::backup::RETAIN, backup::retain)
+        .json(&api::backup::RELEASE, backup::release)
+        .serve(&api::backup::SHARD, backup::read)
+        .json(&api::restore::SHOW, restore::show)
+        .json(&api::restore::BEGIN, restore::start)
+        .json(&api::restore::ABORT, restore::abort)
+        .json(&api::restore::PUT_METADATA, restore::put_workload)
+        .serve(&api::restore::ROWS, restore::shard)
+        .json(&api::restore::END, restore::finish)
+        .json(&api::operations::LIST, operations::list)
+        .json(&api::operations::START, operations::start)
+        .json(&api::operations::COMPLETE, operations::complete)
+        .json(&api::operations::ABORT, operations::abort)
+}
+
+async fn unknown_route(uri: Uri) -> Problem {
+    let path: String = uri.path().chars().take(200).collect();
+    Problem::new(Code::UnknownRoute, format!("no such path: {path}"))
+}
+
+async fn method_not_allowed(uri: Uri) -> Problem {
+    Problem::new(
+        Code::MethodNotAllowed,
+        format!("{} does not support this method; see the allow header", uri.path()),
+    )
+}

@@ -1,0 +1,97 @@
+//! The node's HTTP servers and their connection limits.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::serve::Listener;
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::connection::idle::ConnectionTimeouts;
+use super::connection::{self, TlsMode, descriptors};
+use super::routes;
+use crate::config::limits::{Limits, Timings};
+use crate::server::NodeServer;
+use crate::server::shutdown::Shutdown;
+
+/// One connection may leave unread at most the in-flight byte limit divided by this.
+const UNREAD_DIVISOR: u64 = 8;
+/// Range of the HTTP/2 connection window. The protocol allows no larger window, and a smaller one would be
+/// less than a single stream's.
+const UNREAD_BYTES_MAX: u32 = i32::MAX as u32;
+const UNREAD_BYTES_MIN: u32 = 512 << 10;
+/// Maximum idle time of a keep-alive connection during shutdown. Load balancers reuse their most recently
+/// used connections first.
+const SHUTDOWN_IDLE_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of connections on the admin address. Each browser opens six, plus some for event streams.
+const ADMIN_CONNECTIONS_MAX: usize = 512;
+
+impl NodeServer {
+    /// Serves clients until [`NodeServer::finish`] is called and the last connection has closed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future aborts all connections.
+    pub async fn serve<L: Listener<Addr = SocketAddr>>(self: &Arc<Self>, listener: L, tls_mode: TlsMode) {
+        let routes = routes::for_clients(self);
+        let limits =
+            connection_limits(&self.limits, &self.timings, self.metrics.connections.clone(), tls_mode);
+        connection::serve(listener, routes, limits, self.shutdown.clone()).await;
+    }
+
+    /// Like [`NodeServer::serve`], but for the admin address.
+    pub async fn serve_admin<L: Listener<Addr = SocketAddr>>(
+        self: &Arc<Self>,
+        listener: L,
+        tls_mode: TlsMode,
+    ) {
+        let routes = routes::for_admin(self);
+        let limits = connection_limits(&self.limits, &self.timings, Gauge::default(), tls_mode);
+        let limits = connection::ConnectionLimits { connections: ADMIN_CONNECTIONS_MAX, ..limits };
+        // Use a separate `done` token: this server finishing does not mean that all clients have been served.
+        let shutdown = Shutdown { done: CancellationToken::new(), ..self.shutdown.clone() };
+        connection::serve(listener, routes, limits, shutdown).await;
+    }
+}
+
+/// Returns the limits for client connections. `open` counts the connections.
+pub(super) fn connection_limits(
+    limits: &Limits,
+    timings: &Timings,
+    open: Gauge,
+    tls_mode: TlsMode,
+) -> connection::ConnectionLimits {
+    let head_bytes = limits.header_bytes_max.saturating_add(limits.key_bytes_max.saturating_mul(3));
+    let connections = limits.connections_max.min(descriptors::available_for_clients());
+    if connections < limits.connections_max {
+        let configured = limits.connections_max;
+        tracing::warn!(
+            "client connections are limited to {connections}, not {configured}: raise the open file limit \
+             (ulimit -n, LimitNOFILE)"
+        );
+    }
+    let spare = descriptors::available_for_clients() - connections;
+    let open_max = usize::try_from(connections).unwrap_or(Semaphore::MAX_PERMITS);
+    let ms = Duration::from_millis;
+    connection::ConnectionLimits {
+        connections: open_max,
+        subscriber_permits: Arc::new(Semaphore::new(
+            usize::try_from(limits.followers_max.min(spare)).unwrap_or_default(),
+        )),
+        head_bytes: usize::try_from(head_bytes).unwrap_or(usize::MAX),
+        timeouts: ConnectionTimeouts {
+            head: ms(timings.header_read_ms),
+            idle: ms(timings.keep_alive_ms),
+            shutdown_idle: SHUTDOWN_IDLE_MAX.min(ms(timings.drain_ms)),
+            write: ms(timings.body_idle_ms),
+            open,
+            open_max,
+            pauses: Arc::default(),
+        },
+        unread_bytes: u32::try_from(limits.calls_in_flight_bytes_max / UNREAD_DIVISOR)
+            .unwrap_or(UNREAD_BYTES_MAX)
+            .clamp(UNREAD_BYTES_MIN, UNREAD_BYTES_MAX),
+        tls_mode,
+    }
+}

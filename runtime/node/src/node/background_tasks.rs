@@ -1,0 +1,189 @@
+//! The node's background tasks:
+//!
+//! - tracking the view and preloading deployed components
+//! - sampling load and running the weigher
+//! - expiring abandoned backups and tokens
+//! - removing the remains of deleted state, and unreferenced components
+//! - tracking cluster time, firing timers and delivering messages
+//! - fetching the encryption keys for secrets
+//! - reporting call rates for rate-limited keys
+//! - serving subscribers
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::peer::PeerRequest;
+use shardloom_transport::TrafficClass;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+
+use crate::admission;
+use crate::calls::records::loads::SAMPLE_INTERVAL;
+use crate::objects::{erasure_notices, live, messages, timers};
+use crate::operate::components::required::{RequiredComponent, required_components};
+use crate::operate::components::unused;
+use crate::operate::state::deletion;
+use crate::operate::{backup, expired_tokens, operations, secrets, weigh};
+use crate::server::NodeServer;
+
+/// Initial backoff before a component that failed to load is retried. Doubles after each failure.
+const COMPONENT_RETRY_MIN: Duration = Duration::from_secs(1);
+/// Maximum backoff between those retries.
+const COMPONENT_RETRY_MAX: Duration = Duration::from_secs(30);
+/// Interval at which a starting node checks whether it knows the deployed workloads yet.
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time allowed for confirming that all deployed components are compiled, before the node reports that it is
+/// compiling.
+const COMPILING_REPORT_DELAY: Duration = Duration::from_millis(300);
+/// Interval between those reports.
+const COMPILING_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which the leader runs the weigher. Three times the load smoothing window, so that a shard that
+/// has just moved shows its full load on the new owner.
+const WEIGH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Runs all background tasks until the server shuts down.
+pub async fn run(server: Arc<NodeServer>) {
+    let tasks = async {
+        tokio::join!(
+            track_view(&server),
+            preload_components(&server),
+            report_compiling(&server),
+            sample_loads(&server),
+            run_weigher_periodically(&server),
+            backup::expire_reads(&server),
+            deletion::remove_leftovers(&server),
+            unused::remove_periodically(&server),
+            secrets::sync_keys(&server),
+            expired_tokens::revoke(&server),
+            operations::expire_backups(&server),
+            server.router.relays.probe_unreachable(&server.cluster),
+            server.router.relays.poll_clocks(&server.cluster),
+            admission::report_usage(&server.admission, &server.cluster),
+            server.admission.refresh_issuers(&server.cluster),
+            timers::clock::run(&server),
+            timers::firing::run(&server),
+            messages::dispatcher::run(&server),
+            erasure_notices::run(&server),
+            live::run(&server)
+        )
+    };
+    let _ = server.close_token().run_until_cancelled(Box::pin(tasks)).await;
+}
+
+/// Drops a shard's tasks as soon as the view shows that this node no longer owns it, and drops the statistics
+/// of undeployed workloads.
+async fn track_view(server: &NodeServer) {
+    let mut changed = server.cluster.changed();
+    loop {
+        let view = server.cluster.view();
+        if let Some(slots) = server.router.started_slots() {
+            slots.apply_view(&view);
+            server.router.version_counts.retain_deployed(&view);
+        }
+        server.metrics.workloads.sync_workloads(view.workloads.keys());
+        server.router.records.failures.retain(|name| view.workloads.contains_key(name));
+        drop(view);
+        if changed.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Fetches and compiles the components of all retained versions, and keeps those of running versions loaded
+/// ahead of their first call. This is how a node that joins later obtains them.
+async fn preload_components(server: &NodeServer) {
+    let mut changed = server.cluster.changed();
+    let mut ready = BTreeSet::new();
+    let mut backoff = COMPONENT_RETRY_MIN;
+    loop {
+        let view = server.cluster.view();
+        let (wanted, is_current) = (required_components(&view), view.lease_live && view.epoch().0 > 0);
+        drop(view);
+        let keep_loaded =
+            |component: &Digest| wanted.iter().any(|entry| entry.preload && entry.component == *component);
+        ready.retain(|component| wanted.iter().any(|entry| entry.component == *component));
+        server.guests.retain(keep_loaded);
+        let mut missing = false;
+        for RequiredComponent { component, role, .. } in &wanted {
+            if ready.contains(component) {
+                continue;
+            }
+            match server.guests.prepare(component, *role).await {
+                Ok(()) => missing |= !ready.insert(*component),
+                Err(error) => {
+                    tracing::warn!(%error, "a deployed component is not ready on this node yet");
+                    missing = true;
+                }
+            }
+        }
+        server.guests.retain(keep_loaded);
+        if is_current {
+            server.mark_components_ready();
+        }
+        if missing {
+            let _ = timeout(backoff, changed.changed()).await;
+            // Changes may arrive in quick succession, so limit attempts to one per second.
+            sleep(COMPONENT_RETRY_MIN).await;
+            backoff = (2 * backoff).min(COMPONENT_RETRY_MAX);
+            continue;
+        }
+        backoff = COMPONENT_RETRY_MIN;
+        if !server.has_components() {
+            let _ = timeout(STARTUP_POLL_INTERVAL, changed.changed()).await;
+        } else if changed.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reports to the leader that this node is still compiling deployed components, until it has finished.
+/// Otherwise, calls to any shards that it owned would have to wait.
+async fn report_compiling(server: &NodeServer) {
+    // On most starts, all components are already compiled.
+    sleep(COMPILING_REPORT_DELAY).await;
+    while !server.has_components() {
+        let view = server.cluster.view();
+        match view.leader {
+            Some(leader) if leader == view.this_node => server.cluster.report_compiling(leader),
+            Some(leader) => {
+                if let Ok(request) = PeerRequest::Compiling(view.this_node).encode() {
+                    let until = Instant::now() + COMPILING_REPORT_INTERVAL;
+                    // A leader on an older build rejects this request.
+                    let _ = server.cluster.request(leader, TrafficClass::Control, request, until).await;
+                }
+            }
+            None => {}
+        }
+        sleep(COMPILING_REPORT_INTERVAL).await;
+    }
+}
+
+async fn sample_loads(server: &NodeServer) {
+    let mut ticks = interval(SAMPLE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut last = Instant::now();
+    loop {
+        ticks.tick().await;
+        if let Some(slots) = server.router.started_slots() {
+            slots.sample_loads(last.elapsed());
+            slots.release_instances(&server.cluster.view());
+        }
+        last = Instant::now();
+    }
+}
+
+async fn run_weigher_periodically(server: &NodeServer) {
+    let mut ticks = interval(WEIGH_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The first tick fires immediately, when there is no load to weigh yet.
+    ticks.tick().await;
+    loop {
+        ticks.tick().await;
+        let view = server.cluster.view();
+        if view.leader == Some(view.this_node) && view.weigher.is_some() {
+            // A failure is reported through the weigher's alarm.
+            let _ = weigh::run_local(server).await;
+        }
+    }
+}

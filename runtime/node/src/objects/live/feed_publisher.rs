@@ -1,0 +1,156 @@
+//! The owner side of feeds: sends notifications once they are committed, and returns the events after a
+//! cursor (rules 41 and 42).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use shardloom_objects::feed;
+use shardloom_protocol::live::{
+    FeedBacklog, FeedNotification, FeedSubscription, LiveRequest, ObjectName, PublishedEntries,
+};
+use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
+use shardloom_sharding::protocol::rules::AllRules;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use super::request::request;
+use crate::calls::follow_up::subscriptions::{NOTIFICATION_OVERHEAD_BYTES, PendingNotification};
+use crate::server::NodeServer;
+
+/// Maximum size of the notifications queued for one node, and of one response. A node that misses some
+/// fetches them.
+const BYTES_MAX: usize = 4 << 20;
+/// Time that a response waits for commits. Anything still missing is requested again.
+const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Number of cursors read before yielding. Each read may hit the disk.
+const READS_PER_YIELD: usize = 16;
+
+/// The notifications queued for one node. At most one request per node is in flight.
+#[derive(Default)]
+struct NotificationQueue {
+    notifications: Vec<(ObjectName, FeedNotification)>,
+    bytes: usize,
+    is_busy: bool,
+}
+
+/// Sends notifications, preserving their order within each shard.
+pub async fn run(server: Arc<NodeServer>) {
+    let mut incoming = server.router.subscriptions.waiting.lock().await;
+    let mut shards: BTreeMap<(ShardId, Epoch), VecDeque<PendingNotification>> = BTreeMap::new();
+    let mut queues: BTreeMap<NodeId, NotificationQueue> = BTreeMap::new();
+    let (mut commits, mut requests) = (FuturesUnordered::new(), FuturesUnordered::new());
+    loop {
+        tokio::select! {
+            Some(pending) = incoming.recv() => {
+                let of_shard = shards.entry(pending.commit.at).or_default();
+                if of_shard.is_empty() {
+                    commits.push(wait_for_commit(&pending));
+                }
+                of_shard.push_back(pending);
+            }
+            Some((at, upto)) = commits.next() => {
+                // Drop notifications that were uncommitted when their epoch ended. The next owner reports
+                // them if their writes survived.
+                let Some((mut of_shard, upto)) = shards.remove(&at).zip(upto) else { continue };
+                while let Some(pending) = of_shard.pop_front_if(|pending| pending.commit.upto <= upto) {
+                    distribute(&server, pending, &mut queues);
+                }
+                if let Some(next) = of_shard.front() {
+                    commits.push(wait_for_commit(next));
+                    shards.insert(at, of_shard);
+                }
+            }
+            Some(node) = requests.next() => queues.entry(node).or_default().is_busy = false,
+            else => return,
+        }
+        queues.retain(|_, queue| queue.is_busy || !queue.notifications.is_empty());
+        for (node, queue) in queues.iter_mut().filter(|(_, queue)| !queue.is_busy) {
+            let NotificationQueue { notifications, .. } =
+                std::mem::replace(queue, NotificationQueue { is_busy: true, ..NotificationQueue::default() });
+            requests.push(send(&server, *node, notifications));
+        }
+    }
+}
+
+/// Waits until a notification's write is committed, and returns the commit position. Returns `None` if its
+/// epoch ends first.
+fn wait_for_commit(
+    pending: &PendingNotification,
+) -> impl Future<Output = ((ShardId, Epoch), Option<Position>)> + use<> {
+    let (at, upto, committed) = (pending.commit.at, pending.commit.upto, pending.commit.committed.clone());
+    async move { (at, wait_for_position(committed, upto).await) }
+}
+
+async fn wait_for_position(mut committed: watch::Receiver<Position>, upto: Position) -> Option<Position> {
+    committed.wait_for(|reached| *reached >= upto).await.ok().map(|reached| *reached)
+}
+
+fn distribute(
+    server: &NodeServer,
+    PendingNotification { object, notification, .. }: PendingNotification,
+    queues: &mut BTreeMap<NodeId, NotificationQueue>,
+) {
+    let this_node = server.cluster.view().this_node;
+    for node in server.router.subscriptions.subscribed_nodes(&object) {
+        if node == this_node {
+            server.subscriptions.handle_notification(&object, notification.clone());
+            continue;
+        }
+        let queue = queues.entry(node).or_default();
+        if queue.bytes < BYTES_MAX {
+            queue.bytes += notification.bytes() + object.key.len() + NOTIFICATION_OVERHEAD_BYTES;
+            queue.notifications.push((object.clone(), notification.clone()));
+        }
+    }
+}
+
+async fn send(
+    server: &NodeServer,
+    node: NodeId,
+    notifications: Vec<(ObjectName, FeedNotification)>,
+) -> NodeId {
+    request(server, node, LiveRequest::News(notifications)).await;
+    node
+}
+
+/// Returns the events after each cursor, for the shards that this node serves, and registers `node` for their
+/// future notifications.
+pub async fn events_after(
+    server: &NodeServer,
+    node: NodeId,
+    cursors: Vec<FeedSubscription>,
+) -> Vec<Option<FeedBacklog>> {
+    let (view, mut bytes, mut found) = (server.cluster.view(), 0, Vec::with_capacity(cursors.len()));
+    for (count, FeedSubscription { object, shard, place: cursor }) in (1..).zip(cursors) {
+        let should_read = bytes < BYTES_MAX
+            && shard.0 < view.shard_count()
+            && view.workloads.contains_key(&object.workload);
+        let handle = should_read.then(|| server.router.state_handle(shard, &object.workload)).flatten();
+        found.push(handle.and_then(|handle| {
+            // Register before reading, so that a batch logged in between reaches the node one way or the
+            // other.
+            server.router.subscriptions.subscribe(object.clone(), node);
+            let catch_up = feed::read_backlog(AllRules, &*handle.view, &object.key, cursor).ok()?;
+            if let FeedBacklog::All(calls) | FeedBacklog::Some(calls) = &catch_up {
+                bytes += calls.iter().map(PublishedEntries::bytes).sum::<usize>();
+            }
+            Some((catch_up, handle.state.committed(), feed::event_gate(AllRules, handle.state.last())))
+        }));
+        if count % READS_PER_YIELD == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    let (until, mut results) = (Instant::now() + COMMIT_WAIT_MAX, Vec::with_capacity(found.len()));
+    for entry in found {
+        results.push(match entry {
+            Some((FeedBacklog::All(calls), ..)) if calls.is_empty() => Some(FeedBacklog::All(calls)),
+            Some((catch_up, committed, upto)) => {
+                timeout_at(until, wait_for_position(committed, upto)).await.ok().flatten().map(|_| catch_up)
+            }
+            None => None,
+        });
+    }
+    results
+}

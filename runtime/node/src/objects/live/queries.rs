@@ -1,0 +1,104 @@
+//! Queries that a node makes on behalf of a handler or an admin.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::uri::PathAndQuery;
+use shardloom_control::FormatLevel;
+use shardloom_host::{GuestQuery, GuestQueryError};
+use shardloom_objects::rows::LIVE_SINCE;
+use shardloom_protocol::call::{GuestRequest, HttpTarget};
+use shardloom_protocol::live::{ObjectName, QuerySource};
+use shardloom_threads::run_on_call_threads;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::access::Identity;
+use crate::calls::call_kind::CallKind;
+use crate::calls::outcome::failure_problem;
+use crate::calls::records::failures::truncate_text;
+use crate::calls::route_state::CallRequest;
+use crate::calls::task::{QUERY_TIMEOUT, http_target};
+use crate::cluster::builds;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// Executes the queries of this node's guests. Their number is limited by the number of running calls.
+pub async fn run(server: Arc<NodeServer>) {
+    let (mut waiting, mut in_flight) = (server.router.queries.waiting.lock().await, JoinSet::new());
+    loop {
+        let (GuestQuery { from, to, method, body }, mut reply) = tokio::select! {
+            Some(next) = waiting.recv() => next,
+            Some(_) = in_flight.join_next() => continue,
+            else => return,
+        };
+        let server = Arc::clone(&server);
+        in_flight.spawn(run_on_call_threads(async move {
+            tokio::select! {
+                answer = query_object(&server, QuerySource::Object(from), to, (method, body.into())) => {
+                    drop(reply.send(answer.map(Vec::from)));
+                }
+                () = reply.closed() => {}
+            }
+        }));
+    }
+}
+
+/// Queries an object.
+pub async fn query_object(
+    server: &NodeServer,
+    origin: QuerySource,
+    ObjectName { workload, key }: ObjectName,
+    (method, body): (String, Bytes),
+) -> Result<Bytes, GuestQueryError> {
+    let view = server.cluster.view();
+    let Some(found) = view.workloads.get(&workload) else {
+        return Err(GuestQueryError::NotDeployed(format!("workload {workload:?} not found")));
+    };
+    let (method, http) = match found.spec.http.as_ref().map(|_| http_target(&method)) {
+        Some(to) if to.path_and_query.parse::<PathAndQuery>().is_err() => {
+            return Err(GuestQueryError::Invalid(format!(
+                "{method:?} is not a valid path: percent-encode it"
+            )));
+        }
+        Some(to) => (
+            "GET".to_owned(),
+            Some(HttpTarget { tls: to.tls, authority: to.authority, path_and_query: to.path_and_query }),
+        ),
+        None => (method, None),
+    };
+    let open_call = server.router.begin();
+    let call_request = CallRequest {
+        id: open_call.id(),
+        workload,
+        key_from: None,
+        request: Arc::new(GuestRequest { key, method, headers: Vec::new(), body, http }),
+        kind: CallKind::Query(Arc::new(origin)),
+        identity: Identity::Node(view.this_node),
+        bodies: None,
+        in_flight: None,
+        deadline: Instant::now() + QUERY_TIMEOUT,
+    };
+    let answer =
+        server.router.call(call_request).await.map_err(|problem| GuestQueryError::Failed(problem.detail))?;
+    let text = |body: &[u8]| truncate_text(&String::from_utf8_lossy(body));
+    match answer.result {
+        Ok(reply) if reply.status < 300 => Ok(reply.body),
+        Ok(reply) if reply.status < 500 => Err(GuestQueryError::Declined(text(&reply.body))),
+        Ok(reply) => Err(GuestQueryError::Failed(format!("status {}: {}", reply.status, text(&reply.body)))),
+        Err(failure) => Err(GuestQueryError::Declined(failure_problem(failure).detail)),
+    }
+}
+
+/// Waits until the cluster's format level supports queries. Fails if some nodes run a build that does not.
+pub async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {
+    if server.router.formats() >= FormatLevel(LIVE_SINCE) {
+        return Ok(());
+    }
+    let is_reached = Box::pin(builds::wait_for_level(&server.cluster, FormatLevel(LIVE_SINCE))).await;
+    // A node without a lease may not know the format level, so its client should retry.
+    let code = if server.cluster.view().lease_live { Code::Refused } else { Code::NoLeader };
+    is_reached.map_err(|message| {
+        Problem::new(code, format!("queries, feeds and WebSockets are not available yet: {message}"))
+    })
+}

@@ -1,0 +1,251 @@
+//! Finds out whether a workload has state on any shard. A deploy must know this before it changes key
+//! placement.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use shardloom_control::operations::SetMovable;
+use shardloom_control::{ControlCommand, FormatLevel, MoveKeys};
+use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::placement::KeyPlacement;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_transport::TrafficClass;
+use tokio::time::Instant;
+
+use crate::access::{ClusterAction, Identity, check_access};
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::view::{View, Workload};
+
+/// First format level at which writes and key placement changes detect each other.
+const MOVE_KEYS_SINCE: FormatLevel = FormatLevel(5);
+/// Timeout for an owner to report its state sizes.
+const REPLY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Maximum number of shards listed in an error. The rest are only counted.
+const LISTED_MAX: usize = 5;
+
+/// A workload's state usage across all shards.
+pub struct StateUsage {
+    /// Shards on which the workload has state.
+    pub with_state: Vec<ShardId>,
+    /// Total size of the keys and values.
+    pub bytes: u64,
+    /// Shards that could not be checked.
+    pub unknown: Vec<ShardId>,
+}
+
+/// Checks that `spec` would not make existing state unreachable by changing key placement, such as the shard
+/// function or the key source.
+///
+/// Fails with `refused` if it would, and with `not-confirmed` if some shards cannot be checked now.
+pub async fn check_placement(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
+    check_no_state(server, name, spec, 0).await
+}
+
+/// Like [`check_placement`], but the check holds until `change` takes effect: a write by the workload in the
+/// meantime causes the change to be rejected. Returns the command to write instead of `change`.
+pub async fn guard_placement_change(
+    server: &NodeServer,
+    name: &str,
+    spec: &WorkloadSpec,
+    change: ControlCommand,
+) -> Result<ControlCommand, Problem> {
+    let view = server.cluster.view();
+    if placement_change(&view, name, spec).is_none() {
+        return Ok(change);
+    }
+    if view.format_level < MOVE_KEYS_SINCE {
+        check_no_state(server, name, spec, 0).await?;
+        return Ok(change);
+    }
+    let movable = ControlCommand::SetMovable(SetMovable { name: name.to_owned(), movable: true });
+    let by = check_access(&Identity::Node(view.this_node), ClusterAction::PinKeys, &view.access)?;
+    let movable_since = server.cluster.write(&by, movable).await?.index;
+    check_no_state(server, name, spec, movable_since).await?;
+    Ok(ControlCommand::MoveKeys(Box::new(MoveKeys { movable_since, change })))
+}
+
+/// Checks that the workload has no state if `spec` changes key placement. Each owner must first apply the
+/// control log up to `since`.
+async fn check_no_state(
+    server: &NodeServer,
+    name: &str,
+    spec: &WorkloadSpec,
+    since: u64,
+) -> Result<(), Problem> {
+    let view = server.cluster.view_when(|view| view.applied >= since, Instant::now() + REPLY_WAIT_MAX).await;
+    let Some((before, after)) = placement_change(&view, name, spec) else { return Ok(()) };
+    let StateUsage { with_state, unknown, .. } = collect_usage_since(server, &view, name, since).await;
+    if !with_state.is_empty() {
+        let advice = match after == format!("`--state-scope {}`", StateScope::Object) {
+            true => "To convert its state to object scope, see `shardloom to-objects --help`",
+            false => "Keep the previous setting, or deploy under another name",
+        };
+        return Err(Problem::new(
+            Code::Refused,
+            format!(
+                "{name} has state on {}: changing from {before} to {after} would make that state \
+                 unreachable. Nothing was changed. {advice}",
+                format_shards(&with_state),
+            ),
+        ));
+    }
+    if !unknown.is_empty() {
+        return Err(Problem::new(
+            Code::NotConfirmed,
+            format!(
+                "{name} can change from {before} to {after} only if it has no state, and {} could not be \
+                 checked. Nothing was changed. Deploy again when `shardloom status` shows that all shards \
+                 are served",
+                format_shards(&unknown)
+            ),
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the key source of the workload's most recent HTTP component. A shard handler gets its keys from
+/// the caller, so deploying one does not change where those keys are.
+fn last_key_from<'a>(view: &View, workload: &'a Workload) -> Option<&'a KeyFrom> {
+    let erased = view.erasures.last(&workload.name);
+    let since = workload.retained.iter().rev().filter(|version| version.deployed > erased);
+    since.filter_map(|version| version.spec.http.as_ref()).map(|http| &http.key_from).next()
+}
+
+/// Describes the current key placement and the one that `spec` would use. Returns `None` if no key would
+/// move.
+fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(String, String)> {
+    let before = match view.workloads.get(name) {
+        Some(workload) => {
+            let placement = workload.spec.placement();
+            KeyPlacement {
+                key_from: placement.key_from.or_else(|| last_key_from(view, workload)),
+                ..placement
+            }
+        }
+        None => KeyPlacement {
+            shard_function: *view.undeployed_shard_functions.get(name)?,
+            key_from: view.undeployed_key_sources.get(name),
+            state_scope: view.undeployed_scope(name),
+        },
+    };
+    let after = spec.placement();
+    if before.is_compatible_with(after) {
+        return None;
+    }
+    let describe = |placement: KeyPlacement<'_>| {
+        if before.shard_function != after.shard_function {
+            return match placement.shard_function {
+                Some(digest) => format!("the shard function {digest}"),
+                None => "the built-in shard function".to_owned(),
+            };
+        }
+        if before.state_scope != after.state_scope {
+            return format!("`--state-scope {}`", placement.state_scope);
+        }
+        placement.key_from.map_or_else(String::new, |key_from| format!("`--key-from {key_from}`"))
+    };
+    Some((describe(before), describe(after)))
+}
+
+/// Formats the number of shards, followed by the first few IDs.
+pub fn format_shards(shards: &[ShardId]) -> String {
+    let named: Vec<String> = shards.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+    let more = if shards.len() > LISTED_MAX { ", ..." } else { "" };
+    format!("{} shard(s) ({}{more})", shards.len(), named.join(", "))
+}
+
+/// Collects a workload's state usage from every owner.
+pub async fn collect_usage(server: &NodeServer, view: &View, name: &str) -> StateUsage {
+    collect_usage_since(server, view, name, 0).await
+}
+
+/// Like [`collect_usage`], but counts only owners that have applied the control log up to `since`.
+async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since: u64) -> StateUsage {
+    let mut found: Vec<Option<u64>> = vec![None; view.shard_count() as usize];
+    let replies = join_all(
+        view.live_nodes()
+            .map(|node| async move { (node, fetch_sizes(server, view, node, name, since).await) }),
+    );
+    for (node, sizes) in replies.await {
+        for (shard, bytes) in sizes {
+            if view.map.owner(shard) == Some(node)
+                && let Some(row) = found.get_mut(shard.index())
+            {
+                *row = Some(bytes);
+            }
+        }
+    }
+    let shards = |wanted: fn(Option<u64>) -> bool| {
+        view.map.shards().filter(|shard| wanted(found[shard.index()])).collect::<Vec<ShardId>>()
+    };
+    StateUsage {
+        with_state: shards(|bytes| bytes.is_some_and(|bytes| bytes > 0)),
+        bytes: found.iter().flatten().sum(),
+        unknown: shards(|bytes| bytes.is_none()),
+    }
+}
+
+async fn fetch_sizes(
+    server: &NodeServer,
+    view: &View,
+    node: NodeId,
+    name: &str,
+    since: u64,
+) -> Vec<(ShardId, u64)> {
+    if node == view.this_node && view.applied >= since {
+        return local_sizes(server, name).await;
+    }
+    let deadline = Instant::now() + REPLY_WAIT_MAX;
+    let wait_ms = u32::try_from(REPLY_WAIT_MAX.as_millis()).unwrap_or(u32::MAX);
+    let applied = PeerRequest::AwaitApplied { index: since, wait_ms };
+    let has_applied =
+        |reply: &Option<PeerReply>| matches!(reply, Some(PeerReply::Applied(index)) if *index >= since);
+    if since > 0 && !has_applied(&send_request(server, node, applied, deadline).await) {
+        return Vec::new();
+    }
+    match send_request(server, node, PeerRequest::StateSizes(name.to_owned()), deadline).await {
+        Some(PeerReply::StateSizes(sizes)) => sizes,
+        _ => Vec::new(),
+    }
+}
+
+async fn send_request(
+    server: &NodeServer,
+    node: NodeId,
+    request: PeerRequest,
+    deadline: Instant,
+) -> Option<PeerReply> {
+    let reply = server.cluster.request(node, TrafficClass::Control, request.encode().ok()?, deadline).await;
+    let reply = reply.map_err(|error| error.to_string());
+    match reply.and_then(|bytes| PeerReply::decode(&bytes).map_err(|error| error.to_string())) {
+        Ok(reply) => Some(reply),
+        Err(error) => {
+            tracing::warn!(%node, error, "failed to get workload state usage from node");
+            None
+        }
+    }
+}
+
+/// Returns the workload's state size on each shard that this node serves. A size is nonzero exactly if the
+/// shard has a row.
+pub async fn local_sizes(server: &NodeServer, name: &str) -> Vec<(ShardId, u64)> {
+    let view = server.cluster.view();
+    let mut sizes = Vec::new();
+    for shard in view.map.shards() {
+        sizes.extend(local_size(server, shard, name).map(|bytes| (shard, bytes)));
+        // Each scan may read from disk.
+        tokio::task::yield_now().await;
+    }
+    sizes
+}
+
+/// Checks for an actual row, because the recorded size may be wrong if it was written by a build in which
+/// calls of one workload overlapped.
+fn local_size(server: &NodeServer, shard: ShardId, name: &str) -> Option<u64> {
+    let state = server.cluster.state(shard, server.cluster.serving_epoch(shard)?)?;
+    let first = state.scan(name, &[], None, 1, 0).ok()?;
+    Some(if first.is_empty() { 0 } else { state.bytes(name).max(1) })
+}

@@ -1,0 +1,158 @@
+//! Warnings about problems that do not heal on their own: moves that were aborted repeatedly, and replicas
+//! that keep lagging. All live nodes are queried, because only the leader knows about the moves, and only the
+//! owners know about the replicas.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use shardloom_control::Setting;
+use shardloom_protocol::peer::{HealingReport, PeerReply, PeerRequest};
+use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_sharding::protocol::leader::StalledMove;
+use shardloom_sharding::protocol::node::LaggingNode;
+use shardloom_transport::TrafficClass;
+use tokio::time::{Instant, timeout_at};
+
+use crate::server::NodeServer;
+use crate::view::View;
+
+/// Timeout for a node's reply. `status` omits nodes that do not reply in time.
+const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Maximum number of shards listed in a warning. The rest are only counted.
+const LISTED_MAX: usize = 8;
+
+/// Collects replication warnings from all live nodes.
+pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
+    let replies = join_all(view.live_nodes().map(|node| fetch(server, view, node))).await;
+    let (mut warnings, mut laggards) = (Vec::new(), BTreeMap::new());
+    for HealingReport { failing_moves: setbacks, laggards: seen } in replies {
+        warnings.extend(setbacks.iter().map(format_stalled_move));
+        seen.into_iter().for_each(|lagging| merge(&mut laggards, lagging));
+    }
+    warnings.extend(laggards.values().map(|lagging| format_lagging_replica(view, lagging)));
+    warnings
+}
+
+async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> HealingReport {
+    let deadline = Instant::now() + REPLY_WAIT_MAX;
+    if node == view.this_node {
+        // The task that reports this also writes to disk. A stalled disk must not block `status` for the
+        // operator who is diagnosing it.
+        return timeout_at(deadline, server.cluster.healing()).await.unwrap_or_default();
+    }
+    let Ok(request) = PeerRequest::Healing.encode() else { return HealingReport::default() };
+    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
+    match reply.map(|bytes| PeerReply::decode(&bytes)) {
+        Ok(Ok(PeerReply::Healing(report))) => report,
+        other => {
+            tracing::debug!(%node, ?other, "failed to get replication status from node");
+            HealingReport::default()
+        }
+    }
+}
+
+fn merge(laggards: &mut BTreeMap<NodeId, LaggingNode>, lagging: LaggingNode) {
+    match laggards.get_mut(&lagging.node) {
+        None => drop(laggards.insert(lagging.node, lagging)),
+        Some(known) => {
+            known.shards += lagging.shards;
+            known.sample.extend(lagging.sample);
+            known.lag_entries_max = known.lag_entries_max.max(lagging.lag_entries_max);
+        }
+    }
+}
+
+fn format_stalled_move(stalled: &StalledMove) -> String {
+    let StalledMove { shard, to, gains, reason, stalls: times, retry_in: rests } = stalled;
+    let action = match gains.is_empty() {
+        true => format!("transferring ownership to node {to}"),
+        false => {
+            format!("adding a replica on {}", join_list(gains.iter().map(|node| format!("node {node}"))))
+        }
+    };
+    let next = match rests.as_secs() {
+        0 => "retrying now".to_owned(),
+        seconds => format!("retrying in {seconds} s"),
+    };
+    format!(
+        "shard {shard}: {action} ({reason}) has stalled {times} times; {next}. Check the logs, connectivity \
+         and disk load of the nodes involved. `shardloom why {shard}` shows the shard's placement"
+    )
+}
+
+fn format_lagging_replica(view: &View, lagging: &LaggingNode) -> String {
+    let LaggingNode { node, shards, sample: named, lag_entries_max: entries_most } = lagging;
+    let mut named: Vec<ShardId> = named.clone();
+    named.sort_unstable();
+    named.truncate(LISTED_MAX);
+    let more = if *shards as usize > named.len() { " and others" } else { "" };
+    let advice = match view.is_live(*node) {
+        true => "The node is still renewing its lease: check its log, its connection to the shard \
+             owners and its disk load"
+            .to_owned(),
+        false => format!(
+            "The node is unreachable: restart it, or its replicas will be rebuilt elsewhere once it has \
+             been unreachable for {} (replica_grace)",
+            format_grace(view)
+        ),
+    };
+    format!(
+        "replication to node {node} is stalled on {shards} shard(s) ({}{more}), and is up to {entries_most} \
+         entries behind. These shards have one fewer replica until it catches up. {advice}",
+        join_list(named.iter().map(ShardId::to_string))
+    )
+}
+
+fn format_grace(view: &View) -> String {
+    Setting::ReplicaGrace.format_value(view.settings.value(Setting::ReplicaGrace))
+}
+
+fn join_list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<String>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_sharding::plan::Reason;
+
+    use super::*;
+
+    #[test]
+    fn stalled_move_warning_has_details() {
+        let (to, gains) = (NodeId(1), vec![NodeId(4)]);
+        let stalled = StalledMove {
+            shard: ShardId(7),
+            to,
+            gains,
+            reason: Reason::NodeDrains(NodeId(2)),
+            stalls: 3,
+            retry_in: Duration::from_secs(40),
+        };
+        let warning = format_stalled_move(&stalled);
+        for part in [
+            "shard 7: adding a replica on node 0000000000000004",
+            "node 0000000000000002 is draining",
+            "stalled 3 times",
+            "retrying in 40 s",
+            "shardloom why 7",
+        ] {
+            assert!(warning.contains(part), "no {part:?} in {warning}");
+        }
+    }
+
+    #[test]
+    fn merges_lag_reports_from_owners() {
+        let mut laggards = BTreeMap::new();
+        let report = |shard, entries_most| LaggingNode {
+            node: NodeId(3),
+            shards: 1,
+            sample: vec![ShardId(shard)],
+            lag_entries_max: entries_most,
+        };
+        merge(&mut laggards, report(9, 4));
+        merge(&mut laggards, report(2, 7));
+        let merged = &laggards[&NodeId(3)];
+        assert_eq!((merged.shards, merged.lag_entries_max, merged.sample.len()), (2, 7, 2));
+    }
+}

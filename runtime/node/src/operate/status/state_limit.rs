@@ -1,0 +1,91 @@
+//! Warns about workloads that are near their per-shard state limit (`state_bytes`), before their writes are
+//! rejected.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use shardloom_control::FormatLevel;
+use shardloom_protocol::peer::{FullestShard, PeerReply, PeerRequest};
+use shardloom_sharding::ids::NodeId;
+use shardloom_transport::TrafficClass;
+use tokio::time::Instant;
+
+use crate::guests;
+use crate::server::NodeServer;
+use crate::view::View;
+
+/// Fraction of the limit at which `status` warns.
+const WARNING_THRESHOLD: f64 = 0.8;
+/// First format level at which nodes report their state usage to each other.
+const SINCE: FormatLevel = FormatLevel(9);
+/// Timeout for a node's reply. `status` omits nodes that do not reply in time.
+const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Returns the fraction of the state limit that is in use.
+pub fn used_fraction(fullest: &FullestShard) -> f64 {
+    fullest.bytes as f64 / fullest.bytes_max.max(1) as f64
+}
+
+/// Returns the fullest shard of each workload that has state, among the shards that this node serves.
+pub fn local_fullest(server: &NodeServer) -> Vec<FullestShard> {
+    let view = server.cluster.view();
+    let owned = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
+    let states = owned.filter_map(|shard| {
+        Some((shard, server.cluster.state(shard, server.cluster.serving_epoch(shard)?)?))
+    });
+    fullest_per_workload(states.flat_map(|(shard, state)| {
+        let view = &view;
+        state.namespaces().into_iter().filter_map(move |workload| {
+            let bytes_max =
+                guests::limits(&view.workloads.get(&workload)?.on_shard(shard).spec.limits).state_bytes;
+            Some(FullestShard { shard, bytes: state.bytes(&workload), bytes_max, workload })
+        })
+    }))
+}
+
+/// Collects state limit warnings from all live nodes.
+pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
+    let replies = join_all(view.live_nodes().map(|node| fetch(server, view, node))).await;
+    let near = fullest_per_workload(replies.into_iter().flatten())
+        .into_iter()
+        .filter(|usage| used_fraction(usage) >= WARNING_THRESHOLD);
+    near.map(|usage| {
+        let (percent, FullestShard { workload, shard, bytes_max, .. }) =
+            (used_fraction(&usage) * 100.0, usage);
+        format!(
+            "{workload} uses {percent:.0}% of its {bytes_max}-byte state limit on shard {shard}. At the \
+             limit, its writes to that shard are rejected: redeploy it with a higher --limit state_bytes"
+        )
+    })
+    .collect()
+}
+
+async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> Vec<FullestShard> {
+    if node == view.this_node {
+        return local_fullest(server);
+    }
+    let Some(request) = PeerRequest::FullestShards.encode().ok().filter(|_| view.format_level >= SINCE)
+    else {
+        return Vec::new();
+    };
+    let reply =
+        server.cluster.request(node, TrafficClass::Control, request, Instant::now() + REPLY_WAIT_MAX).await;
+    match reply.map(|bytes| PeerReply::decode(&bytes)) {
+        Ok(Ok(PeerReply::FullestShards(fullest))) => fullest,
+        other => {
+            tracing::debug!(%node, ?other, "failed to get state usage from node");
+            Vec::new()
+        }
+    }
+}
+
+fn fullest_per_workload(all: impl Iterator<Item = FullestShard>) -> Vec<FullestShard> {
+    let mut fullest = BTreeMap::new();
+    for usage in all {
+        if fullest.get(&usage.workload).is_none_or(|known| used_fraction(known) < used_fraction(&usage)) {
+            fullest.insert(usage.workload.clone(), usage);
+        }
+    }
+    fullest.into_values().collect()
+}

@@ -1,0 +1,282 @@
+//! The objects that this node's clients subscribe to, each with its [`FeedCache`] and its waiting
+//! subscribers.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use shardloom_objects::subscription::FeedCache;
+use shardloom_protocol::live::{FeedNotification, ObjectName, SocketId};
+use shardloom_sharding::ids::ShardId;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+/// Number of subscribers woken together. Calls get to run between two groups.
+const WAKE_GROUP_SIZE: usize = 16;
+/// How long the next group waits for a subscriber, which may be stuck in a write.
+const GROUP_WAIT_MAX: Duration = Duration::from_millis(2);
+/// How long to wake subscribers before pausing. Without the pause, the thread would look saturated to the
+/// logic that moves calls to the pool.
+const BUSY_MAX: Duration = Duration::from_millis(5);
+/// Length of that pause.
+const COOLDOWN: Duration = Duration::from_millis(1);
+/// Maximum number of subscriber queries that are rerun concurrently. A deploy reruns all of them.
+const REQUERIES_MAX: usize = 64;
+/// The same limit for a single object, which cannot answer more queries at once.
+const OBJECT_REQUERIES_MAX: usize = 8;
+/// How long a rerun query holds its node-wide permit. A slower one is waiting for its object, and must not
+/// block others.
+const PERMIT_HOLD_MAX: Duration = Duration::from_millis(100);
+
+/// All feed subscriptions on this node.
+#[derive(Debug)]
+pub struct FeedSubscribers {
+    /// One permit per subscriber.
+    pub permits: Arc<Semaphore>,
+    /// Permits for rerunning queries.
+    requery_permits: Semaphore,
+    /// Whether this node has had no lease for so long that subscribers should reconnect elsewhere.
+    pub is_cut_off: AtomicBool,
+    feeds: Mutex<HashMap<ObjectName, Weak<Feed>>>,
+    /// Feeds that need to poll their owners.
+    poll_queue: FeedQueue,
+    /// Feeds whose subscribers are being woken.
+    wake_queue: FeedQueue,
+    sockets: Mutex<HashSet<SocketId>>,
+}
+
+/// One object's feed.
+#[derive(Debug)]
+pub struct Feed {
+    /// The object that publishes the feed.
+    pub object: ObjectName,
+    /// Wakers of the waiting subscribers, in the order in which they started waiting.
+    waiting: Mutex<VecDeque<oneshot::Sender<WakeGroupGuard>>>,
+    /// Permits for rerunning the queries of this feed's subscribers.
+    requery_permits: Semaphore,
+    chain: Mutex<FeedCache>,
+    shard: Mutex<Option<ShardId>>,
+    /// Whether the feed is in [`FeedSubscribers::poll_queue`], or a poll of its owner is in flight.
+    is_poll_pending: AtomicBool,
+    /// Number of subscribers that still have to be woken.
+    pending_wakes: AtomicUsize,
+}
+
+/// Held by each subscriber of a wake group until it runs. Subscribers may be on other threads than the waking
+/// task.
+type WakeGroupGuard = mpsc::Sender<Infallible>;
+
+/// A subscriber's entry in a feed's wait queue.
+#[derive(Debug, Default)]
+pub struct FeedWaiter(Option<oneshot::Receiver<WakeGroupGuard>>);
+
+impl FeedWaiter {
+    /// Registers the waiter, so that it is woken by any later change to the feed.
+    pub fn register(&mut self, feed: &Feed) {
+        if !self.0.as_mut().is_some_and(|receiver| matches!(receiver.try_recv(), Err(TryRecvError::Empty))) {
+            let (sender, receiver) = oneshot::channel();
+            locked(&feed.waiting).push_back(sender);
+            self.0 = Some(receiver);
+        }
+    }
+
+    /// Waits until the waiter is woken.
+    ///
+    /// # Cancel safety
+    /// The waiter stays registered.
+    pub async fn wait(&mut self) {
+        if let Some(receiver) = &mut self.0 {
+            drop(receiver.await);
+            self.0 = None;
+        }
+    }
+}
+
+/// A queue of feeds for a task to process. Each feed appears at most once.
+#[derive(Debug, Default)]
+struct FeedQueue {
+    feeds: Mutex<VecDeque<Weak<Feed>>>,
+    added: Notify,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl FeedQueue {
+    fn push(&self, feed: &Arc<Feed>) {
+        locked(&self.feeds).push_back(Arc::downgrade(feed));
+        self.added.notify_one();
+    }
+
+    fn pop(&self) -> Option<Arc<Feed>> {
+        let mut feeds = locked(&self.feeds);
+        std::iter::from_fn(|| feeds.pop_front()).find_map(|feed| feed.upgrade())
+    }
+}
+
+impl Feed {
+    /// Drops old entries of the chain, and the waiters of disconnected subscribers.
+    pub fn prune(&self) {
+        self.chain().evict_old();
+        locked(&self.waiting).retain(|waiter| !waiter.is_closed());
+    }
+
+    /// Locks the feed's chain.
+    pub fn chain(&self) -> MutexGuard<'_, FeedCache> {
+        locked(&self.chain)
+    }
+
+    /// Locks the feed's shard, which is known once a query has been answered.
+    pub fn shard(&self) -> MutexGuard<'_, Option<ShardId>> {
+        locked(&self.shard)
+    }
+}
+
+impl FeedSubscribers {
+    /// Creates an empty set that admits at most `subscribers_max` subscribers.
+    pub fn new(subscribers_max: u64) -> FeedSubscribers {
+        FeedSubscribers {
+            permits: Arc::new(Semaphore::new(
+                usize::try_from(subscribers_max).unwrap_or(Semaphore::MAX_PERMITS),
+            )),
+            requery_permits: Semaphore::new(REQUERIES_MAX),
+            is_cut_off: AtomicBool::new(false),
+            feeds: Mutex::default(),
+            poll_queue: FeedQueue::default(),
+            wake_queue: FeedQueue::default(),
+            sockets: Mutex::default(),
+        }
+    }
+
+    /// Returns an object's feed. The subscription lasts as long as any reference to the feed.
+    pub fn feed(&self, object: ObjectName) -> Arc<Feed> {
+        let mut feeds = locked(&self.feeds);
+        if let Some(feed) = feeds.get(&object).and_then(Weak::upgrade) {
+            return feed;
+        }
+        let (waiting, chain, shard, is_poll_pending, pending_wakes) = Default::default();
+        let requery_permits = Semaphore::new(OBJECT_REQUERIES_MAX);
+        let feed = Arc::new(Feed {
+            object: object.clone(),
+            waiting,
+            requery_permits,
+            chain,
+            shard,
+            is_poll_pending,
+            pending_wakes,
+        });
+        feeds.insert(object, Arc::downgrade(&feed));
+        feed
+    }
+
+    /// Returns all live feeds.
+    pub fn feeds(&self) -> Vec<Arc<Feed>> {
+        let mut feeds = locked(&self.feeds);
+        feeds.retain(|_, feed| feed.strong_count() > 0);
+        feeds.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Handles a notification from an object's owner.
+    pub fn handle_notification(&self, object: &ObjectName, notification: FeedNotification) {
+        let Some(feed) = locked(&self.feeds).get(object).and_then(Weak::upgrade) else { return };
+        feed.chain().handle_notification(notification);
+        self.wake(&feed);
+    }
+
+    /// Schedules a poll of the feed's owner, if the chain is missing anything.
+    pub fn schedule_poll(&self, feed: &Arc<Feed>) {
+        if !feed.chain().cursors_to_poll().is_empty() && !feed.is_poll_pending.swap(true, Ordering::SeqCst) {
+            self.poll_queue.push(feed);
+        }
+    }
+
+    /// Waits for feeds that need a poll. Call [`FeedSubscribers::finish_poll`] for each of them.
+    ///
+    /// # Cancel safety
+    /// No feed is lost.
+    pub async fn next_polls(&self) -> Vec<Arc<Feed>> {
+        self.poll_queue.added.notified().await;
+        std::iter::from_fn(|| self.poll_queue.pop()).collect()
+    }
+
+    /// Records that a poll of the feed's owner has finished, successfully or not.
+    pub fn finish_poll(&self, feed: &Arc<Feed>) {
+        feed.is_poll_pending.store(false, Ordering::SeqCst);
+        self.schedule_poll(feed);
+    }
+
+    /// Reruns a subscriber's query, subject to the concurrency limits.
+    pub async fn run_requery<T>(&self, feed: &Feed, query: impl Future<Output = T>) -> T {
+        let (_object_permit, node_permit) =
+            (feed.requery_permits.acquire().await, self.requery_permits.acquire().await);
+        let mut query = pin!(query);
+        let answer = timeout(PERMIT_HOLD_MAX, &mut query).await;
+        drop(node_permit);
+        match answer {
+            Ok(answer) => answer,
+            Err(_) => query.await,
+        }
+    }
+
+    /// Schedules all waiting subscribers of a feed to be woken.
+    pub fn wake(&self, feed: &Arc<Feed>) {
+        let waiting = locked(&feed.waiting);
+        if !waiting.is_empty() && feed.pending_wakes.swap(waiting.len(), Ordering::SeqCst) == 0 {
+            self.wake_queue.push(feed);
+        }
+    }
+
+    /// Wakes subscribers for as long as the node runs. Each group is woken only after the previous one has
+    /// run, so calls never queue behind many subscribers. A subscriber that is woken late gets several events
+    /// at once.
+    pub async fn run_waker(&self) {
+        let mut busy_since = Instant::now();
+        loop {
+            let (group, mut has_run) = mpsc::channel(1);
+            if self.wake_group(group) == 0 {
+                self.wake_queue.added.notified().await;
+                busy_since = Instant::now();
+                continue;
+            }
+            let _ = timeout(GROUP_WAIT_MAX, has_run.recv()).await;
+            if busy_since.elapsed() < BUSY_MAX {
+                tokio::task::yield_now().await;
+            } else {
+                sleep(COOLDOWN).await;
+                busy_since = Instant::now();
+            }
+        }
+    }
+
+    /// Wakes one group of subscribers, taking feeds round-robin, and returns the number woken.
+    fn wake_group(&self, group: WakeGroupGuard) -> usize {
+        let mut woken = 0;
+        while woken < WAKE_GROUP_SIZE
+            && let Some(feed) = self.wake_queue.pop()
+        {
+            // Lock first, because the count changes together with the queue.
+            let (mut waiting, capacity) = (locked(&feed.waiting), WAKE_GROUP_SIZE - woken);
+            let decrement = |pending_wakes: usize| Some(pending_wakes.saturating_sub(capacity));
+            let pending_wakes =
+                feed.pending_wakes.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).unwrap_or(0);
+            for waiter in std::iter::from_fn(|| waiting.pop_front()).take(pending_wakes.min(capacity)) {
+                drop(waiter.send(group.clone()));
+                woken += 1;
+            }
+            if pending_wakes > capacity {
+                self.wake_queue.push(&feed);
+            }
+        }
+        woken
+    }
+
+    /// Locks the set of sockets that are open on this node.
+    pub fn sockets(&self) -> MutexGuard<'_, HashSet<SocketId>> {
+        locked(&self.sockets)
+    }
+}

@@ -1,0 +1,106 @@
+//! Restoring a backup's rows through any node, and deleting restored state that belongs to no workload.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::shard_file::{StateRow, encode_rows};
+use shardloom_sharding::ids::ShardId;
+
+use crate::client::{Client, Reply};
+use crate::guests::guest;
+use crate::test_cluster::TestCluster;
+
+const SHARD: ShardId = ShardId(1);
+
+/// Sends one step of a shard restore, as first-version clients do.
+async fn restore_step(cluster: &TestCluster, step: &str, rows: &[u8]) -> Reply {
+    let backup = "07".repeat(32);
+    let path = format!("/v1/admin/restore/shards/{SHARD}?backup={backup}&step={step}");
+    let reply = cluster.client(0).admin("POST", &path, rows).await;
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    reply
+}
+
+/// Restores the only row of `gone`.
+async fn restore(cluster: &TestCluster) {
+    let row = StateRow { key: Bytes::from_static(b"\x04goneX"), value: Bytes::from_static(b"1") };
+    assert_eq!(restore_step(cluster, "begin", b"").await.json()["state"], "begun");
+    restore_step(cluster, "rows", &encode_rows([&row]).unwrap()).await;
+    restore_step(cluster, "end", b"").await;
+    assert_eq!(restore_step(cluster, "begin", b"").await.json()["state"], "ended");
+    assert!(has_row(cluster));
+}
+
+fn has_row(cluster: &TestCluster) -> bool {
+    cluster.state(SHARD).served().get("gone", b"X").unwrap().is_some()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn never_deployed_state_can_be_deleted() {
+    let cluster = TestCluster::start(2).await;
+    restore(&cluster).await;
+    let delete =
+        || async { cluster.client(0).admin("DELETE", "/v1/workloads/gone?delete_state=true", b"").await };
+    let deleted = delete().await;
+    assert_eq!(deleted.status, 200, "{}", deleted.text());
+    assert_eq!(deleted.json()["rows_deleted"], 1);
+    assert!(!has_row(&cluster));
+    assert_eq!(delete().await.json()["rows_deleted"], 0, "it may have been interrupted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn emptied_shard_can_be_restored_again() {
+    let cluster = TestCluster::start(2).await;
+    for _ in 0..2 {
+        restore(&cluster).await;
+        let change = shardloom_protocol::batch::Change { key: Bytes::from_static(b"X"), value: None };
+        cluster.state(SHARD).write("gone", vec![change]).await;
+    }
+}
+
+/// Deploys a guest that returns its config, and checks that config on several shards.
+async fn deploy_and_call(client: &Client, word: &str) {
+    let component = client.upload(&guest("faulty")).await;
+    let manifest =
+        json!({ "component": component, "config": { "word": word }, "state_scope": "object" }).to_string();
+    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.as_bytes()).await.status, 200);
+    assert_config(client, word).await;
+}
+
+async fn assert_config(client: &Client, word: &str) {
+    for key in 0..8 {
+        let reply = client.call("w", &format!("key-{key}"), "config", b"").await;
+        assert!(reply.text().contains(word), "{reply:?} instead of {word}");
+    }
+}
+
+async fn admin_ok(client: &Client, method: &str, path: &str, body: &Value) -> Value {
+    let reply = client.admin(method, path, body.to_string().as_bytes()).await;
+    assert_eq!(reply.status, 200, "{path}: {}", reply.text());
+    reply.json()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_replaces_earlier_instances() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    deploy_and_call(&old.client(0), "backed-up").await;
+    let spec = old.view(0).workloads["w"].spec.clone();
+    let saved = SavedName::Deployed(SavedWorkload {
+        current: 1,
+        newest: 1,
+        versions: vec![SavedVersion { version: 1, before: None, spec }],
+        canary: None,
+        require_labels: BTreeMap::new(),
+    });
+
+    let client = new.client(0);
+    deploy_and_call(&client, "tried").await;
+    assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
+    let started = admin_ok(&client, "POST", "/v1/admin/restore", &json!({ "backup": "11".repeat(32) })).await;
+    let restore = &started["restore"];
+    admin_ok(&client, "PUT", &format!("/v1/admin/restore/names/w?restore={restore}"), &json!(saved)).await;
+    admin_ok(&client, "POST", &format!("/v1/admin/restore/end?restore={restore}"), &json!({})).await;
+    assert_config(&client, "backed-up").await;
+}

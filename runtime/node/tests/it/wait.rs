@@ -1,0 +1,14 @@
+//! Polling for asynchronous conditions.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Waits until `condition` holds. On timeout, panics with a message that includes `what`.
+pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while !condition() {
+        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}

@@ -1,0 +1,100 @@
+//! Limits on one call's writes, and the errors for exceeding them.
+
+use shardloom_protocol::workload::WorkloadLimits;
+
+use crate::key_layout::BUCKET_NAME_BYTES_MAX;
+
+/// Maximum size of a guest's key. The database stores whole keys in its nodes, so long keys slow down every
+/// lookup.
+pub const KEY_BYTES_MAX: u32 = 1 << 10;
+/// Maximum size of a value. It is held in memory in full, both in transit and by the guest.
+pub const VALUE_BYTES_MAX: u32 = 8 << 20;
+/// Maximum bytes that one call may change: two values of maximum size.
+pub const BATCH_BYTES_MAX: u64 = 2 * VALUE_BYTES_MAX as u64;
+/// Maximum body size of a timer or message. Each is one database row, which is limited to 60 KiB.
+pub const BODY_BYTES_MAX: u32 = 48 << 10;
+/// Maximum bytes of keys, timers and messages that one call may change. They must fit in one log entry,
+/// unlike values.
+pub const ENTRY_BYTES_MAX: u64 = 1 << 20;
+
+/// A workload's write limits.
+#[derive(Debug, Clone, Copy)]
+pub struct WriteLimits {
+    /// Maximum size of a key, as the guest sees it.
+    pub key_bytes: u32,
+    /// Maximum size of a value.
+    pub value_bytes: u32,
+    /// Maximum number of keys that one call may change.
+    pub changes: u32,
+    /// Maximum bytes of keys and values that one call may change.
+    pub batch_bytes: u64,
+    /// Maximum bytes of keys and values that the workload may store on one shard.
+    pub state_bytes: u64,
+}
+
+/// The reason why a guest's operation was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The operation is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The workload is not permitted to do this.
+    #[error("{0}")]
+    NotGranted(String),
+    /// A limit was exceeded. The message names it.
+    #[error("{0}")]
+    TooLarge(String),
+    /// The workload's state quota on this shard was exceeded.
+    #[error("the workload's state on this shard would exceed the state_bytes limit of {0}")]
+    Quota(u64),
+}
+
+/// The limits of a deploy that sets none.
+impl Default for WriteLimits {
+    fn default() -> WriteLimits {
+        WriteLimits {
+            key_bytes: KEY_BYTES_MAX,
+            value_bytes: VALUE_BYTES_MAX,
+            // A replica applies this many in one step, before the next call's batch.
+            changes: 1_000,
+            batch_bytes: BATCH_BYTES_MAX,
+            // Small enough to move to another node within seconds, along with the shard.
+            state_bytes: 256 << 20,
+        }
+    }
+}
+
+impl WriteLimits {
+    /// Returns a deploy's limits, with defaults for those it does not set.
+    pub fn from_workload(configured: &WorkloadLimits) -> WriteLimits {
+        let default = WriteLimits::default();
+        WriteLimits {
+            key_bytes: configured.key_bytes.unwrap_or(default.key_bytes),
+            value_bytes: configured.value_bytes.unwrap_or(default.value_bytes),
+            changes: configured.changes.unwrap_or(default.changes),
+            batch_bytes: configured.batch_bytes.unwrap_or(default.batch_bytes),
+            state_bytes: configured.state_bytes.unwrap_or(default.state_bytes),
+        }
+    }
+
+    /// Returns `batch_bytes`, plus an allowance for keys and bucket names if it is at its maximum, so that
+    /// two values of maximum size still fit.
+    pub(crate) fn batch_bytes_with_keys(&self) -> u64 {
+        let keys = 2 * (u64::from(KEY_BYTES_MAX) + BUCKET_NAME_BYTES_MAX as u64 + 2);
+        self.batch_bytes + if self.batch_bytes == BATCH_BYTES_MAX { keys } else { 0 }
+    }
+
+    pub(crate) fn check_sizes(&self, key: &[u8], value: &[u8]) -> Result<(), Rejection> {
+        for (what, bytes, name, max) in [
+            ("key", key.len(), "key_bytes", self.key_bytes),
+            ("value", value.len(), "value_bytes", self.value_bytes),
+        ] {
+            if bytes as u64 > u64::from(max) {
+                return Err(Rejection::TooLarge(format!(
+                    "the {what} has {bytes} bytes; {name} allows {max}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}

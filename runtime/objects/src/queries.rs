@@ -1,0 +1,64 @@
+//! Queries: read-only calls that do not wait for their object's other calls (rule 39).
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use shardloom_protocol::live::{ObjectName, QuerySource};
+use shardloom_sharding::ids::Position;
+use shardloom_sharding::protocol::rules::{Rule, Rules};
+
+use crate::call::{check_key, check_method};
+use crate::limits::{BODY_BYTES_MAX, Rejection};
+
+/// Maximum size of a query's reply to a handler. It is held in memory in full on two nodes, and by the guest.
+pub const QUERY_REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// The kind of invocation that a guest is running.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum InvocationKind {
+    /// A call, which has no restrictions.
+    #[default]
+    Call,
+    /// A query from a client.
+    ClientQuery,
+    /// A query from another object. It may not send requests to other hosts, because the writes of two
+    /// objects would wait for them.
+    ObjectQuery,
+}
+
+impl InvocationKind {
+    /// Rejects an operation that only calls may perform if this is a query.
+    pub fn check_allowed(self, operation: &str) -> Result<(), Rejection> {
+        match self {
+            InvocationKind::Call => Ok(()),
+            _ => Err(Rejection::NotGranted(format!("`{operation}` is not allowed in a query"))),
+        }
+    }
+}
+
+/// Validates the key, method and body of a handler's query.
+pub fn check(key: &str, method: &str, body: &[u8]) -> Result<(), Rejection> {
+    let checked = check_key("the query's key", key, "queries").and(check_method("query", method));
+    checked.map_err(Rejection::Invalid)?;
+    match body.len() {
+        bytes if bytes > BODY_BYTES_MAX as usize => Err(Rejection::Invalid(format!(
+            "the body is {bytes} bytes; the limit for a query is {BODY_BYTES_MAX}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the caller identity that the queried guest sees, or `None` for a client.
+pub fn sender(query: &QuerySource) -> Option<String> {
+    match query {
+        QuerySource::Client | QuerySource::Follower { .. } => None,
+        QuerySource::Object(ObjectName { workload, key }) => {
+            Some(format!("question {workload} {}", utf8_percent_encode(key, NON_ALPHANUMERIC)))
+        }
+        QuerySource::Admin => Some("question".to_owned()),
+    }
+}
+
+/// Returns the log position that must be committed before a query's reply is sent. `last` is the end of the
+/// log after the query ran.
+pub fn reply_gate(rules: impl Rules, last: Position) -> Position {
+    if rules.holds(Rule::AnswerOfCommitted) { last } else { Position(0) }
+}

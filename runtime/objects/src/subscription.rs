@@ -1,0 +1,324 @@
+//! An object's feed on the node of its subscribers (rules 40 to 42).
+//!
+//! The node's [`FeedCache`] holds links, each of which is the entries after one cursor. They arrive as
+//! notifications or as replies to polls, in any order, and may be duplicated or lost. Each [`Subscriber`]
+//! follows the links independently. If a link is missing, the node polls the owner for it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use shardloom_protocol::live::{
+    EphemeralEvent, EventId, FeedBacklog, FeedEntry, FeedEvent, FeedNotification, PublishedEntries, SocketId,
+};
+use shardloom_sharding::protocol::rules::{Rule, Rules};
+
+use crate::feed::ALL_TOPICS;
+
+/// Maximum number of links, and of ephemeral events, cached per object. Older links are fetched again for
+/// subscribers that lag further behind.
+const CACHED_ITEMS_MAX: usize = 256;
+/// Maximum bytes of cached links, and of cached ephemeral events.
+const CACHED_BYTES_MAX: usize = 1 << 20;
+/// Maximum bytes that a subscriber reads at once. They stay in memory until its client has received them.
+const READ_BYTES_MAX: usize = 16 << 10;
+
+/// A node's cache of one feed.
+#[derive(Debug, Default)]
+pub struct FeedCache {
+    /// The entries after each cursor. `None` marks a gap.
+    links: RecentItems<(EventId, Option<Arc<PublishedEntries>>)>,
+    ephemeral_events: RecentItems<EphemeralEvent>,
+    /// The latest known cursor.
+    newest: Option<EventId>,
+    /// Cursors to poll the owner for.
+    to_poll: BTreeSet<EventId>,
+}
+
+impl FeedCache {
+    /// Handles a notification from the owner.
+    pub fn handle_notification(&mut self, notification: FeedNotification) {
+        match notification {
+            FeedNotification::Published(published) => {
+                self.newest = Some(published.last);
+                self.add_link(published);
+            }
+            FeedNotification::Hint(ephemeral) => {
+                self.ephemeral_events.add(ephemeral.event.bytes(), ephemeral)
+            }
+            FeedNotification::Removed => self.newest = None,
+        }
+    }
+
+    /// Handles the owner's reply to a poll. Returns whether subscribers may have new entries to read.
+    pub fn handle_poll_reply(&mut self, cursor: EventId, backlog: FeedBacklog) -> bool {
+        let is_new = !matches!(&backlog, FeedBacklog::All(calls) if calls.is_empty() && self.newest.is_none_or(|newest| newest == cursor));
+        self.to_poll.remove(&cursor);
+        match backlog {
+            FeedBacklog::All(calls) => {
+                let last = calls.last().map_or(cursor, |call| call.last);
+                calls.into_iter().for_each(|call| self.add_link(call));
+                // A notification may have overtaken this reply.
+                if self.link_after(last).is_none() {
+                    self.newest = Some(last);
+                }
+            }
+            FeedBacklog::Some(calls) => calls.into_iter().for_each(|call| self.add_link(call)),
+            FeedBacklog::Gap => {
+                self.newest.take_if(|newest| *newest == cursor);
+                self.links.add(0, (cursor, None));
+            }
+        }
+        is_new
+    }
+
+    /// Returns the cursors to poll the owner for.
+    pub fn cursors_to_poll(&self) -> &BTreeSet<EventId> {
+        &self.to_poll
+    }
+
+    /// Schedules a poll of the owner, in case a notification was dropped.
+    pub fn request_poll(&mut self) {
+        self.to_poll.extend(self.newest);
+    }
+
+    /// Evicts everything that was already cached at the previous call.
+    pub fn evict_old(&mut self) {
+        self.links.evict_old();
+        self.ephemeral_events.evict_old();
+    }
+
+    /// Returns the total number of ephemeral events received.
+    pub fn ephemeral_count(&self) -> u64 {
+        self.ephemeral_events.evicted + self.ephemeral_events.items.len() as u64
+    }
+
+    fn add_link(&mut self, published: PublishedEntries) {
+        self.to_poll.remove(&published.after);
+        if self.link_after(published.after).is_none() {
+            self.links.add(published.bytes(), (published.after, Some(Arc::new(published))));
+        }
+    }
+
+    fn link_after(&self, cursor: EventId) -> Option<Option<&Arc<PublishedEntries>>> {
+        self.links.items.iter().rfind(|((after, _), _)| *after == cursor).map(|((_, link), _)| link.as_ref())
+    }
+}
+
+/// A bounded buffer of the most recent items, each with its size in bytes.
+#[derive(Debug)]
+struct RecentItems<T> {
+    items: VecDeque<(T, usize)>,
+    bytes: usize,
+    /// The number of items evicted so far.
+    evicted: u64,
+    /// The total number of items added as of the last [`RecentItems::evict_old`].
+    added_before_last_eviction: u64,
+}
+
+impl<T> Default for RecentItems<T> {
+    fn default() -> RecentItems<T> {
+        RecentItems { items: VecDeque::new(), bytes: 0, evicted: 0, added_before_last_eviction: 0 }
+    }
+}
+
+impl<T> RecentItems<T> {
+    fn add(&mut self, bytes: usize, item: T) {
+        self.items.push_back((item, bytes));
+        self.bytes += bytes;
+        while self.items.len() > CACHED_ITEMS_MAX || self.bytes > CACHED_BYTES_MAX {
+            self.evict_oldest();
+        }
+    }
+
+    fn evict_old(&mut self) {
+        while self.evicted < self.added_before_last_eviction {
+            self.evict_oldest();
+        }
+        self.added_before_last_eviction = self.evicted + self.items.len() as u64;
+        self.items.shrink_to_fit();
+    }
+
+    fn evict_oldest(&mut self) {
+        self.bytes -= self.items.pop_front().map_or(0, |(_, bytes)| bytes);
+        self.evicted += 1;
+    }
+}
+
+/// The set of topics that a subscriber receives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topics(BTreeSet<String>);
+
+impl Topics {
+    /// Parses a comma-separated list.
+    pub fn parse(list: &str) -> Topics {
+        Topics(list.split(',').map(str::trim).filter(|topic| !topic.is_empty()).map(str::to_owned).collect())
+    }
+
+    /// Returns the FNV-1a hash of the topics.
+    pub fn digest(&self) -> u32 {
+        let bytes = self.0.iter().flat_map(|topic| topic.bytes().chain([b',']));
+        bytes.fold(0x811c_9dc5, |digest, byte| (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    }
+
+    fn matches(&self, topic: &str) -> bool {
+        topic == ALL_TOPICS || self.0.contains(ALL_TOPICS) || self.0.contains(topic)
+    }
+}
+
+/// The reason why [`Subscriber::read`] returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadOutcome {
+    /// No more entries are available yet.
+    Wait,
+    /// The byte limit for one read was reached.
+    Full,
+    /// The subscriber's query must run again, with its cursor.
+    Recheck,
+    /// The subscriber needs the full state again.
+    Gap,
+    /// The object was notified that this socket closed.
+    Closed(SocketId),
+}
+
+/// One subscriber's position in a feed.
+#[derive(Debug)]
+pub struct Subscriber {
+    cursor: EventId,
+    topics: Topics,
+    /// The partly read call, and the index of its next entry.
+    partial_call: Option<(Arc<PublishedEntries>, usize)>,
+    /// The number of ephemeral events already read or skipped.
+    ephemeral_seen: u64,
+}
+
+impl Subscriber {
+    /// Creates a subscriber from the cursor and topics in its query's reply. `ephemeral_seen` is the number
+    /// of ephemeral events received before the query.
+    pub fn new(cursor: EventId, topics: Topics, ephemeral_seen: u64) -> Subscriber {
+        Subscriber { cursor, topics, partial_call: None, ephemeral_seen }
+    }
+
+    /// Returns the cursor of the last entry read.
+    pub fn cursor(&self) -> EventId {
+        self.cursor
+    }
+
+    pub fn topics(&self) -> &Topics {
+        &self.topics
+    }
+
+    /// Reads the next entries. `emit` receives each event with its ID, and each ephemeral event without one.
+    pub fn read(
+        &mut self,
+        rules: impl Rules,
+        cache: &mut FeedCache,
+        mut emit: impl FnMut(Option<EventId>, &FeedEvent),
+    ) -> ReadOutcome {
+        let mut bytes = 0;
+        while bytes < READ_BYTES_MAX {
+            if let Some(ephemeral) = self.next_ephemeral_event(cache) {
+                bytes += ephemeral.bytes();
+                emit(None, ephemeral);
+                continue;
+            }
+            let (call, index) = match (self.partial_call.take(), cache.link_after(self.cursor)) {
+                (Some(within), _) => within,
+                (None, Some(Some(call))) => (Arc::clone(call), 0),
+                (None, Some(None)) => return ReadOutcome::Gap,
+                (None, None) => {
+                    cache.to_poll.extend(Some(self.cursor).filter(|cursor| cache.newest != Some(*cursor)));
+                    return ReadOutcome::Wait;
+                }
+            };
+            self.cursor = call.id(index);
+            self.partial_call = (index + 1 < call.entries.len()).then(|| (Arc::clone(&call), index + 1));
+            match call.entries.get(index) {
+                Some(FeedEntry::Event(event)) if self.topics.matches(&event.topic) => {
+                    bytes += event.bytes();
+                    emit(Some(self.cursor), event);
+                }
+                Some(FeedEntry::Recheck(topic))
+                    if self.topics.matches(topic) && rules.holds(Rule::RecheckHoldsBack) =>
+                {
+                    return ReadOutcome::Recheck;
+                }
+                Some(FeedEntry::Closed(socket)) => return ReadOutcome::Closed(*socket),
+                _ => {}
+            }
+        }
+        ReadOutcome::Full
+    }
+
+    /// Returns the next ephemeral event. Each is delivered at the cursor where it was emitted, or not at all.
+    fn next_ephemeral_event<'a>(&mut self, cache: &'a FeedCache) -> Option<&'a FeedEvent> {
+        let RecentItems { items, evicted, .. } = &cache.ephemeral_events;
+        let mut unread = (*evicted..).zip(items).skip(self.ephemeral_seen.saturating_sub(*evicted) as usize);
+        let (number, (ephemeral, _)) = unread.find(|(_, (ephemeral, _))| {
+            ephemeral.after == self.cursor && self.topics.matches(&ephemeral.event.topic)
+        })?;
+        self.ephemeral_seen = number + 1;
+        Some(&ephemeral.event)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_sharding::protocol::rules::AllRules;
+
+    use super::*;
+
+    fn id(call: u64) -> EventId {
+        EventId { call, number: 0, word: 9 }
+    }
+
+    fn event(topic: &str, data: impl ToString) -> FeedEvent {
+        FeedEvent { topic: topic.into(), data: data.to_string() }
+    }
+
+    fn call(number: u64, topic: &str) -> PublishedEntries {
+        PublishedEntries {
+            after: id(number - 1),
+            last: id(number),
+            entries: vec![FeedEntry::Event(event(topic, number))],
+        }
+    }
+
+    fn read(subscriber: &mut Subscriber, cache: &mut FeedCache) -> (String, ReadOutcome) {
+        let mut received = Vec::new();
+        let stop = subscriber.read(AllRules, cache, |_, event| received.push(event.data.clone()));
+        (received.join(" "), stop)
+    }
+
+    #[test]
+    fn polls_missing_links_and_preserves_order() {
+        let (mut cache, mut subscriber) =
+            (FeedCache::default(), Subscriber::new(id(0), Topics::parse("a, c"), 0));
+        cache.handle_notification(FeedNotification::Published(call(2, "b")));
+        cache.handle_notification(FeedNotification::Hint(EphemeralEvent {
+            after: id(2),
+            event: event("c", "soon"),
+        }));
+        cache.handle_notification(FeedNotification::Hint(EphemeralEvent {
+            after: id(2),
+            event: event("b", "not for it"),
+        }));
+        cache.handle_notification(FeedNotification::Published(call(3, "a")));
+        assert_eq!(read(&mut subscriber, &mut cache), (String::new(), ReadOutcome::Wait));
+        assert_eq!(cache.cursors_to_poll(), &BTreeSet::from([id(0)]));
+        cache.handle_poll_reply(id(0), FeedBacklog::All(vec![call(1, "a"), call(2, "b")]));
+        assert_eq!(read(&mut subscriber, &mut cache), ("1 soon 3".into(), ReadOutcome::Wait));
+        assert_eq!(cache.cursors_to_poll().len(), 0);
+    }
+
+    #[test]
+    fn cache_is_bounded_and_ages_out() {
+        let mut cache = FeedCache::default();
+        (1..1_000)
+            .for_each(|number| cache.handle_notification(FeedNotification::Published(call(number, "a"))));
+        assert_eq!(cache.links.items.len(), CACHED_ITEMS_MAX);
+        cache.evict_old();
+        assert_eq!(cache.links.items.len(), CACHED_ITEMS_MAX);
+        cache.evict_old();
+        assert_eq!((cache.links.items.len(), cache.links.bytes), (0, 0));
+    }
+}

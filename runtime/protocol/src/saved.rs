@@ -1,0 +1,125 @@
+//! The workload metadata that a backup saves and a restore reinstates.
+//!
+//! These types are encoded positionally in the control log, and as JSON in a backup's manifest. Fields are
+//! therefore never skipped, and a new field needs a new format level.
+
+use std::collections::BTreeMap;
+use std::iter;
+
+use serde::{Deserialize, Serialize};
+use shardloom_sharding::canary::CanaryShare;
+use shardloom_sharding::ids::ShardId;
+
+use crate::digest::Digest;
+use crate::key_from::KeyFrom;
+use crate::workload::{StateScope, WorkloadSpec};
+
+/// The saved metadata of a workload name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SavedName {
+    /// The workload is deployed.
+    Deployed(SavedWorkload),
+    /// The workload was undeployed, and its shard-scoped state may remain.
+    Undeployed(UndeployedWorkload),
+    /// State exists under this name, but nothing else is known.
+    Rows,
+    /// The workload was undeployed, and its object-scoped state may remain.
+    ObjectsLeft(UndeployedWorkload),
+}
+
+/// A deployed workload with all its versions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedWorkload {
+    /// The current version.
+    pub current: u64,
+    /// The highest version number ever used.
+    pub newest: u64,
+    /// All retained versions in ascending order, including the current one and the canary.
+    pub versions: Vec<SavedVersion>,
+    /// The version that replaces the current one on some shards.
+    pub canary: Option<SavedCanary>,
+    /// The labels that shard owners must have.
+    pub require_labels: BTreeMap<String, String>,
+}
+
+/// One version of a workload.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedVersion {
+    pub version: u64,
+    /// The version that was current when this one was deployed, and the target of a rollback.
+    pub before: Option<u64>,
+    #[serde(with = "crate::written_spec")]
+    pub spec: WorkloadSpec,
+}
+
+/// A version that runs on some shards only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedCanary {
+    pub version: u64,
+    /// The requested share of all shards.
+    pub share: CanaryShare,
+    /// The chosen shards, in ascending order.
+    pub shards: Vec<ShardId>,
+}
+
+/// An undeployed workload whose state may remain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndeployedWorkload {
+    /// The highest version number ever used.
+    pub newest: u64,
+    /// The shard function that placed its state, or `None` for the built-in one.
+    pub shard_function: Option<Digest>,
+    /// The source of its request keys, if known.
+    pub key_from: Option<KeyFrom>,
+}
+
+impl SavedName {
+    /// Returns the variant for an undeployed workload whose state has this scope.
+    pub fn undeployed(remains: UndeployedWorkload, scope: StateScope) -> SavedName {
+        match scope {
+            StateScope::Shard => SavedName::Undeployed(remains),
+            StateScope::Object => SavedName::ObjectsLeft(remains),
+        }
+    }
+
+    /// Returns the scope of an undeployed workload's remaining state.
+    pub fn remaining_scope(&self) -> StateScope {
+        if matches!(self, SavedName::ObjectsLeft(_)) { StateScope::Object } else { StateScope::Shard }
+    }
+
+    /// Returns the components of all versions, possibly with duplicates.
+    pub fn components(&self) -> impl Iterator<Item = Digest> {
+        let versions = match self {
+            SavedName::Deployed(workload) => &workload.versions[..],
+            SavedName::Undeployed(_) | SavedName::ObjectsLeft(_) | SavedName::Rows => &[],
+        };
+        versions.iter().flat_map(|saved| iter::once(saved.spec.component).chain(saved.spec.shard_function))
+    }
+}
+
+impl SavedWorkload {
+    /// Looks up a retained version.
+    pub fn version(&self, version: u64) -> Option<&SavedVersion> {
+        self.versions.iter().find(|saved| saved.version == version)
+    }
+
+    /// Returns the running versions: the current one and the canary.
+    pub fn running(&self) -> impl Iterator<Item = &SavedVersion> {
+        let canary = self.canary.as_ref().map(|canary| canary.version);
+        self.versions
+            .iter()
+            .filter(move |saved| saved.version == self.current || Some(saved.version) == canary)
+    }
+
+    /// Returns the metadata that remains after the workload is undeployed.
+    pub fn undeployed(&self) -> SavedName {
+        let spec = self.version(self.current).map(|current| &current.spec);
+        let remains = UndeployedWorkload {
+            newest: self.newest,
+            shard_function: spec.and_then(|spec| spec.shard_function),
+            key_from: spec.and_then(|spec| Some(spec.http.as_ref()?.key_from.clone())),
+        };
+        SavedName::undeployed(remains, spec.map_or(StateScope::Shard, |spec| spec.state_scope))
+    }
+}

@@ -1,0 +1,211 @@
+//! Balances ownership by moving it from nodes that own more than their share to other replicas of the same
+//! shards.
+
+use super::draft::Draft;
+use super::load_table::BalancePass;
+use super::peers::{NO_PEER, Peer};
+use super::shares;
+
+/// Maximum number of balancing rounds. As for replicas, this limits the time that the leader spends.
+const ROUNDS_MAX: usize = 16;
+
+/// The replicas that a pass may promote to owner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OwnerCandidates {
+    /// Replicas in the committed map.
+    WithLog,
+    /// Any replica, provided that the current owner is reachable.
+    Any,
+}
+
+pub(super) fn balance_owners(draft: &mut Draft<'_>, threshold_percent: u32) {
+    let total = draft.peers.owners().iter().map(|peer| draft.owned.load(*peer)).sum();
+    let shares = shares::owner_shares(draft.peers, total);
+    for (peer, share) in draft.peers.owners().iter().zip(shares) {
+        draft.owned.set_limits(*peer, share, threshold_percent);
+    }
+    if draft.owned.is_balanced() {
+        return;
+    }
+    // Start with shards that are changing anyway, so that as few other shards as possible are paused.
+    run_rounds(draft, &draft.edited());
+    if draft.owned.is_balanced() {
+        return;
+    }
+    let shards = draft.weights.heaviest_first();
+    run_rounds(draft, &shards);
+    while apply_chains(draft, &shards) {
+        run_rounds(draft, &shards);
+    }
+}
+
+/// Repeats all passes over `shards` until no pass finds a move.
+fn run_rounds(draft: &mut Draft<'_>, shards: &[u32]) {
+    for _ in 0..ROUNDS_MAX {
+        let mut moved = false;
+        for scope in [OwnerCandidates::WithLog, OwnerCandidates::Any] {
+            for pass in BalancePass::ALL {
+                moved |= run_pass(draft, shards, scope, pass);
+            }
+        }
+        if !moved {
+            return;
+        }
+    }
+}
+
+fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: OwnerCandidates, pass: BalancePass) -> bool {
+    let mut moved = false;
+    for shard in shards.iter().copied() {
+        if !draft.owned.needs(pass) {
+            return moved;
+        }
+        let placement = draft.read(shard);
+        let (from, weight) = (placement.owner, draft.weights.get(shard));
+        if from == NO_PEER || !draft.peers.may_own(from) || !draft.owned.may_move_from(pass, from, weight) {
+            continue;
+        }
+        let is_allowed = |to: &Peer| *to != from && draft.owned.may_move(pass, from, *to, weight);
+        let candidates =
+            placement.set().iter().copied().filter(is_allowed).filter(|to| may_own(draft, shard, *to, scope));
+        if let Some(to) = draft.least_loaded_owner(candidates).filter(|_| may_hand_over(draft, shard)) {
+            hand_over(draft, shard, to);
+            moved = true;
+        }
+    }
+    moved
+}
+
+/// Whether `peer`, a replica of `shard`, could own it.
+fn may_own(draft: &Draft<'_>, shard: u32, peer: Peer, scope: OwnerCandidates) -> bool {
+    if !draft.peers.may_own(peer) {
+        return false;
+    }
+    let committed = draft.committed(shard);
+    let with_log = committed.has(peer) || committed.set().is_empty();
+    with_log || (scope == OwnerCandidates::Any && !draft.is_urgent(shard))
+}
+
+fn may_hand_over(draft: &Draft<'_>, shard: u32) -> bool {
+    draft.may_move(&[shard]) && draft.can_recover(shard)
+}
+
+fn hand_over(draft: &mut Draft<'_>, shard: u32, to: Peer) {
+    let before = draft.read(shard);
+    let mut after = before;
+    after.owner = to;
+    draft.write(shard, before, after);
+}
+
+/// Applies chains of handovers, shortest first, until none is left. Returns whether it applied any.
+///
+/// If no replica of an overloaded node's shards has spare capacity, one of them can first hand a shard to a
+/// third node that does.
+fn apply_chains(draft: &mut Draft<'_>, shards: &[u32]) -> bool {
+    let mut moved = false;
+    while !draft.owned.is_balanced() {
+        match find_chain(draft, shards) {
+            Some(chain) => chain.into_iter().for_each(|(shard, to)| hand_over(draft, shard, to)),
+            None => break,
+        }
+        moved = true;
+    }
+    moved
+}
+
+/// The edge by which the search reached a peer: a handover of `shard` from the peer `from`.
+#[derive(Clone, Copy)]
+struct ChainLink {
+    shard: u32,
+    from: Peer,
+}
+
+/// Searches breadth-first from all overloaded nodes for one with spare capacity. Failing that, searches from
+/// all nodes that can spare load for an underloaded one.
+fn find_chain(draft: &Draft<'_>, shards: &[u32]) -> Option<Vec<(u32, Peer)>> {
+    let owned_by = owned_by(draft, shards);
+    let owners = draft.peers.owners();
+    let overloaded: Vec<Peer> =
+        owners.iter().copied().filter(|peer| draft.owned.is_overloaded(*peer)).collect();
+    let found = search(draft, &owned_by, &overloaded, |_| true);
+    found.or_else(|| {
+        let spare = owners.iter().copied().filter(|peer| draft.owned.can_spare(*peer, 1)).collect::<Vec<_>>();
+        search(draft, &owned_by, &spare, |to| draft.owned.is_underloaded(to))
+    })
+}
+
+fn owned_by(draft: &Draft<'_>, shards: &[u32]) -> Vec<Vec<u32>> {
+    let mut owned_by: Vec<Vec<u32>> = vec![Vec::new(); draft.peers.len()];
+    for shard in shards.iter().copied() {
+        if let Some(owned) = owned_by.get_mut(usize::from(draft.read(shard).owner)) {
+            owned.push(shard);
+        }
+    }
+    owned_by
+}
+
+fn search(
+    draft: &Draft<'_>,
+    owned_by: &[Vec<u32>],
+    starts: &[Peer],
+    is_target: impl Fn(Peer) -> bool,
+) -> Option<Vec<(u32, Peer)>> {
+    let mut links: Vec<Option<ChainLink>> = vec![None; draft.peers.len()];
+    let mut seen = vec![false; draft.peers.len()];
+    starts.iter().for_each(|peer| seen[usize::from(*peer)] = true);
+    let mut queue = starts.to_vec();
+    let mut next = 0;
+    while let Some(from) = queue.get(next).copied() {
+        next += 1;
+        for shard in owned_by[usize::from(from)].iter().copied() {
+            let placement = draft.read(shard);
+            if !may_hand_over(draft, shard) {
+                continue;
+            }
+            for to in placement.set().iter().copied() {
+                if seen[usize::from(to)] || !may_own(draft, shard, to, OwnerCandidates::Any) {
+                    continue;
+                }
+                seen[usize::from(to)] = true;
+                links[usize::from(to)] = Some(ChainLink { shard, from });
+                if is_target(to) && draft.owned.can_accept(to, draft.weights.get(shard)) {
+                    let chain = trace_chain(&links, to);
+                    if improves_balance(draft, &chain) {
+                        return Some(chain);
+                    }
+                }
+                queue.push(to);
+            }
+        }
+    }
+    None
+}
+
+fn trace_chain(links: &[Option<ChainLink>], end: Peer) -> Vec<(u32, Peer)> {
+    let mut chain = Vec::new();
+    let mut at = end;
+    while let Some(link) = links[usize::from(at)] {
+        chain.push((link.shard, at));
+        at = link.from;
+    }
+    chain.reverse();
+    chain
+}
+
+/// Whether the chain brings its peers closer to their limits.
+fn improves_balance(draft: &Draft<'_>, chain: &[(u32, Peer)]) -> bool {
+    let weight = |index: usize| chain.get(index).map_or(0, |(shard, _)| draft.weights.get(*shard));
+    let Some((first, _)) = chain.first() else { return false };
+    let shards: Vec<u32> = chain.iter().map(|(shard, _)| *shard).collect();
+    if !draft.may_move(&shards) {
+        return false;
+    }
+    let source = draft.read(*first).owner;
+    let mut before = draft.owned.deviation_after(source, 0, 0);
+    let mut after = draft.owned.deviation_after(source, 0, weight(0));
+    for (index, (_, peer)) in chain.iter().enumerate() {
+        before += draft.owned.deviation_after(*peer, 0, 0);
+        after += draft.owned.deviation_after(*peer, weight(index), weight(index + 1));
+    }
+    after < before
+}

@@ -1,0 +1,47 @@
+//! Decides when rebalancing starts and stops.
+//!
+//! Rebalancing starts when a node exceeds the threshold, and continues until every node is within half of it.
+//! If it stopped at the threshold, the next small change in weights would restart it, and a few shards would
+//! move on every weight update.
+
+use std::collections::BTreeSet;
+
+use crate::ids::ShardId;
+use crate::map::ShardMap;
+use crate::plan::{Member, PlanSettings, PlannedChange, Reason, plan_with_reasons};
+
+/// The planner's inputs, other than the map and the settings.
+pub(super) struct PlanInputs<'a> {
+    pub(super) members: &'a [Member],
+    pub(super) weights: &'a [u32],
+    pub(super) cooling_down: &'a BTreeSet<ShardId>,
+}
+
+impl PlanInputs<'_> {
+    /// Plans the changes that `map` needs. `is_rebalancing` is true if rebalancing is already in progress.
+    pub(super) fn plan(
+        &self,
+        map: &ShardMap,
+        settings: &PlanSettings,
+        is_rebalancing: bool,
+    ) -> Vec<PlannedChange> {
+        let plan = |settings: &PlanSettings| {
+            plan_with_reasons(map, self.members, self.weights, settings, self.cooling_down)
+        };
+        if !is_rebalancing {
+            let planned = plan(settings);
+            if !has_rebalancing_moves(&planned) {
+                return planned;
+            }
+        }
+        plan(&PlanSettings { threshold_percent: settings.threshold_percent / 2, ..*settings })
+    }
+}
+
+/// Whether the plan contains rebalancing moves.
+pub(super) fn has_rebalancing_moves(planned: &[PlannedChange]) -> bool {
+    let is_rebalancing = |planned: &PlannedChange| {
+        matches!(planned.reason, Reason::Newcomer(_) | Reason::LevelsReplicas | Reason::LevelsOwners)
+    };
+    planned.iter().any(is_rebalancing)
+}

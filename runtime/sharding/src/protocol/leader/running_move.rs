@@ -1,0 +1,103 @@
+//! The state of one running move: its sender, its receivers and its progress.
+
+use crate::change::Change;
+use crate::ids::{NodeId, Position, Replica};
+use crate::plan::{PlannedChange, Reason};
+
+use super::super::control::ShardControl;
+use super::super::messages::LearnProgress;
+use super::super::timing::Time;
+use super::move_status::{MoveStatus, MoveStep, time_left};
+
+/// The current phase of a running move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MovePhase {
+    /// The new replicas are catching up.
+    Learning { requested_at: Time },
+    /// The owner is letting running calls finish.
+    Holding { since: Time },
+    /// The change is ready to be proposed.
+    Due { since: Time },
+    /// The change has been proposed.
+    Proposed { since: Time },
+}
+
+/// A planned move that has started.
+#[derive(Clone, Debug)]
+pub(super) struct RunningMove {
+    pub(super) change: Change,
+    pub(super) reason: Reason,
+    /// The owner, which sends the data to the new replicas in `gains`.
+    pub(super) from: NodeId,
+    pub(super) gains: Vec<Replica>,
+    loses: Vec<NodeId>,
+    pub(super) since: Time,
+    pub(super) phase: MovePhase,
+    pub(super) progress: LearnProgress,
+    /// When the learners last made progress.
+    pub(super) last_progress: Time,
+    /// The time and byte count of the first progress report.
+    pub(super) first_report: Option<(Time, u64)>,
+}
+
+impl RunningMove {
+    /// Starts the move. Returns `None` if the shard has no owner.
+    pub(super) fn new(
+        now: Time,
+        control: &ShardControl,
+        PlannedChange { change, reason }: &PlannedChange,
+    ) -> Option<RunningMove> {
+        let old = || control.committed().replicas(change.shard);
+        let is_new = |replica: &Replica| old().all(|old| old != *replica);
+        Some(RunningMove {
+            change: change.clone(),
+            reason: *reason,
+            from: control.committed().owner(change.shard)?,
+            gains: change.replicas.iter().copied().filter(is_new).collect(),
+            loses: old().filter(|old| !change.replicas.contains(old)).map(|old| old.node).collect(),
+            since: now,
+            phase: MovePhase::Learning { requested_at: now },
+            progress: LearnProgress::default(),
+            last_progress: now,
+            first_report: None,
+        })
+    }
+
+    /// Returns the nodes that are currently sending or receiving data for this move.
+    pub(super) fn busy_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let is_copying = matches!(self.phase, MovePhase::Learning { .. }) && !self.gains.is_empty();
+        let nodes = self.gains.iter().map(|gain| gain.node).chain([self.from]);
+        nodes.filter(move |_| is_copying)
+    }
+
+    /// Whether a new replica is waiting for the owner to send its next snapshot.
+    pub(super) fn is_queued(&self) -> bool {
+        let LearnProgress { sent_bytes, total_bytes: whole_bytes, reached, .. } = self.progress;
+        !self.gains.is_empty() && reached == Position(0) && (sent_bytes == 0 || sent_bytes == whole_bytes)
+    }
+
+    pub(super) fn status(&self, now: Time) -> MoveStatus {
+        MoveStatus {
+            shard: self.change.shard,
+            from: self.from,
+            owner: self.change.owner,
+            gains: self.gains.iter().map(|gain| gain.node).collect(),
+            loses: self.loses.clone(),
+            reason: self.reason,
+            step: match self.phase {
+                MovePhase::Learning { .. } => MoveStep::Learning,
+                MovePhase::Holding { .. } | MovePhase::Due { .. } => MoveStep::Holding,
+                MovePhase::Proposed { .. } => MoveStep::HandingOver,
+            },
+            elapsed: now.since(self.since),
+            progress: self.progress,
+            remaining: time_left(now, self.first_report, &self.progress),
+        }
+    }
+
+    /// Whether the move gives `node` a new replica or ownership, and has not been proposed yet.
+    pub(super) fn targets(&self, node: NodeId) -> bool {
+        let is_target = self.gains.iter().any(|to| to.node == node) || self.change.owner == node;
+        is_target && !matches!(self.phase, MovePhase::Proposed { .. })
+    }
+}

@@ -1,0 +1,206 @@
+//! Per-group row counters, which attribute damage in a database to individual groups.
+//!
+//! A group is the set of rows in one table that share a key prefix. Its counters are a row in a separate
+//! table, updated in the same batch as the rows. The summary covers all group counters and the ungrouped
+//! rows. So a build that predates group counters finds the database as it expects. After such a build has
+//! written to it, the summary is still correct, and the counters are recreated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::KEY_SEPARATOR;
+
+/// The table that stores the group counters.
+const TABLE: &[u8] = b"tallies";
+
+/// The number of rows in a set, and the sum of their checksums.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RowCounters {
+    pub(crate) entries: u64,
+    pub(crate) sum: u64,
+}
+
+impl RowCounters {
+    /// Adds a row with the given checksum.
+    pub(crate) fn add(&mut self, crc: u32) {
+        *self = self.plus(RowCounters { entries: 1, sum: u64::from(crc) });
+    }
+
+    /// Removes a row with the given checksum.
+    pub(crate) fn remove(&mut self, crc: u32) {
+        *self = self.minus(RowCounters { entries: 1, sum: u64::from(crc) });
+    }
+
+    pub(crate) fn plus(self, other: RowCounters) -> RowCounters {
+        RowCounters {
+            entries: self.entries.wrapping_add(other.entries),
+            sum: self.sum.wrapping_add(other.sum),
+        }
+    }
+
+    pub(crate) fn minus(self, other: RowCounters) -> RowCounters {
+        RowCounters {
+            entries: self.entries.wrapping_sub(other.entries),
+            sum: self.sum.wrapping_sub(other.sum),
+        }
+    }
+
+    pub(crate) fn encode(self) -> [u8; 16] {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&self.entries.to_le_bytes());
+        bytes[8..].copy_from_slice(&self.sum.to_le_bytes());
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<RowCounters> {
+        let ([entries, sum], []) = bytes.as_chunks::<8>() else { return None };
+        Some(RowCounters { entries: u64::from_le_bytes(*entries), sum: u64::from_le_bytes(*sum) })
+    }
+}
+
+/// The mapping from row keys to groups.
+#[derive(Clone, Debug)]
+pub(super) struct RowGrouping {
+    /// The prefix of a full key that precedes the group.
+    table: Vec<u8>,
+    /// The length of a group's own key prefix.
+    bytes: usize,
+}
+
+impl RowGrouping {
+    pub(super) fn new(table: &str, bytes: usize) -> RowGrouping {
+        RowGrouping { table: [table.as_bytes(), &[KEY_SEPARATOR]].concat(), bytes }
+    }
+
+    /// Returns the group of the row at `full_key`.
+    pub(super) fn row_group<'a>(&self, full_key: &'a [u8]) -> Option<&'a [u8]> {
+        full_key.strip_prefix(&self.table[..])?.get(..self.bytes)
+    }
+
+    /// Returns the group whose counters are stored at `full_key`.
+    pub(super) fn counters_group(&self, full_key: &[u8]) -> Option<Vec<u8>> {
+        let group = full_key.strip_prefix(TABLE)?.strip_prefix(&[KEY_SEPARATOR])?;
+        (group.len() == self.bytes).then(|| group.to_vec())
+    }
+
+    /// Returns the full key of a group's counters.
+    pub(super) fn counters_key(group: &[u8]) -> Vec<u8> {
+        [TABLE, &[KEY_SEPARATOR], group].concat()
+    }
+}
+
+/// The group counters of an open database.
+#[derive(Clone, Debug)]
+pub(super) struct GroupCounters {
+    pub(super) grouping: RowGrouping,
+    /// The counters as stored in the database.
+    pub(super) stored: BTreeMap<Vec<u8>, RowCounters>,
+    /// Groups whose contents differ from what was written.
+    pub(super) damaged: BTreeSet<Vec<u8>>,
+}
+
+/// The counters collected by reading every row of a database.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ScanCounters {
+    /// The counters computed from each group's rows.
+    pub(super) groups: BTreeMap<Vec<u8>, RowCounters>,
+    /// The counters stored in the database.
+    pub(super) stored: BTreeMap<Vec<u8>, RowCounters>,
+    /// The counters of all rows outside any group.
+    pub(super) ungrouped: RowCounters,
+    /// Groups that have a row with an invalid checksum.
+    pub(super) corrupt: BTreeSet<Vec<u8>>,
+}
+
+impl ScanCounters {
+    /// Returns the counters of all rows.
+    pub(super) fn total(&self) -> RowCounters {
+        self.groups.values().fold(self.ungrouped, |sum, counters| sum.plus(*counters))
+    }
+
+    /// Returns the groups whose contents differ from what was written. `summary` is the total from the
+    /// database's summary, if known. Groups without stored counters must account for the remaining
+    /// difference.
+    pub(super) fn damaged(&self, summary: Option<RowCounters>) -> BTreeSet<Vec<u8>> {
+        let mut damaged = self.corrupt.clone();
+        if summary == Some(self.total()) && damaged.is_empty() {
+            return damaged;
+        }
+        let differs =
+            |group: &&Vec<u8>| self.groups.get(*group).copied().unwrap_or_default() != self.stored[*group];
+        damaged.extend(self.stored.keys().filter(differs).cloned());
+        let uncounted = || self.groups.iter().filter(|(group, _)| !self.stored.contains_key(*group));
+        let stored = self.stored.values().fold(self.ungrouped, |sum, counters| sum.plus(*counters));
+        // A row with a damaged key may belong to another group.
+        let lost = self.corrupt.iter().any(|group| !self.stored.contains_key(group));
+        if lost || summary != Some(uncounted().fold(stored, |sum, (_, counters)| sum.plus(*counters))) {
+            damaged.extend(uncounted().map(|(group, _)| group.clone()));
+        }
+        damaged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row_counters(entries: u64, sum: u64) -> RowCounters {
+        RowCounters { entries, sum }
+    }
+
+    fn scan_counters(groups: &[(u8, RowCounters)], stored: &[(u8, RowCounters)]) -> ScanCounters {
+        let map = |list: &[(u8, RowCounters)]| {
+            list.iter().map(|(group, counters)| (vec![*group], *counters)).collect()
+        };
+        ScanCounters {
+            groups: map(groups),
+            stored: map(stored),
+            ungrouped: row_counters(2, 9),
+            corrupt: BTreeSet::new(),
+        }
+    }
+
+    #[test]
+    fn only_mismatched_groups_are_damaged() {
+        let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40)), (3, row_counters(1, 5))];
+        let total = scan_counters(&written, &written).total();
+        let found = scan_counters(&[(1, row_counters(3, 30)), (2, row_counters(3, 33))], &written);
+        assert_eq!(found.damaged(Some(total)), BTreeSet::from([vec![2], vec![3]]));
+        assert_eq!(found.damaged(None), BTreeSet::from([vec![2], vec![3]]));
+    }
+
+    #[test]
+    fn uncounted_groups_must_match_summary() {
+        let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
+        let total = scan_counters(&written, &written).total();
+        assert_eq!(
+            scan_counters(&written, &[]).damaged(Some(total)),
+            BTreeSet::new(),
+            "an older build has written it"
+        );
+        assert_eq!(scan_counters(&written, &written[..1]).damaged(Some(total)), BTreeSet::new());
+        let found = [(1, row_counters(3, 30)), (2, row_counters(3, 33))];
+        assert_eq!(scan_counters(&found, &written[..1]).damaged(Some(total)), BTreeSet::from([vec![2]]));
+        assert_eq!(scan_counters(&found, &[]).damaged(Some(total)), BTreeSet::from([vec![1], vec![2]]));
+        assert_eq!(scan_counters(&written, &[]).damaged(None), BTreeSet::from([vec![1], vec![2]]));
+    }
+
+    #[test]
+    fn corrupt_key_damages_both_groups() {
+        let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
+        let total = scan_counters(&written, &written).total();
+        // The damage moved a row's key from one group to another.
+        let found = [(1, row_counters(4, 35)), (2, row_counters(3, 35))];
+        let found =
+            |stored| ScanCounters { corrupt: BTreeSet::from([vec![1]]), ..scan_counters(&found, stored) };
+        let both = BTreeSet::from([vec![1], vec![2]]);
+        assert_eq!(found(&written).damaged(Some(total)), both);
+        assert_eq!(found(&[]).damaged(Some(total)), both);
+    }
+
+    #[test]
+    fn stale_counters_are_harmless() {
+        let (now, then) = ([(1, row_counters(5, 50))], [(1, row_counters(3, 30))]);
+        let found = scan_counters(&now, &then);
+        assert_eq!(found.damaged(Some(found.total())), BTreeSet::new());
+    }
+}

@@ -1,0 +1,81 @@
+//! Detects whether other nodes expect a member at an address. A dialling node names the node and cluster that
+//! it wants to reach.
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quinn::crypto::rustls::HandshakeData;
+use quinn::{Endpoint, EndpointConfig, Runtime as _, TokioRuntime};
+use shardloom_sharding::ids::{ClusterId, NodeId};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::ca::{ClusterCa, IdentityError};
+use crate::credentials::Credentials;
+use crate::error::TransportError;
+use crate::identity::{NodeIdentity, NodeKey};
+use crate::name::parse_node_name;
+use crate::options::PeerOptions;
+use crate::quic::server_config;
+use crate::socket::InstrumentedSocket;
+use crate::tls::member_server;
+
+/// How long to keep notifying nodes that have dialled that the endpoint is closed.
+const CLOSE_MAX: Duration = Duration::from_secs(3);
+
+/// Listens on `address` for up to `wait`, and rejects all connections. Returns the first node that a peer
+/// tries to reach there. Joining nodes name no node, and retry later.
+///
+/// # Cancel safety
+/// Dropping the future closes the port.
+pub async fn detect_expected_member(
+    address: SocketAddr,
+    wait: Duration,
+) -> Result<Option<(ClusterId, NodeId)>, TransportError> {
+    let until = Instant::now() + wait;
+    let identity = placeholder_identity().map_err(|error| TransportError::Identity(error.to_string()))?;
+    let crypto = member_server(&Credentials::new(identity), None);
+    let crypto = crypto.map_err(|error| TransportError::Identity(error.to_string()))?;
+    let failed = |error: io::Error| TransportError::Bind { address, reason: error.to_string() };
+    let runtime = Arc::new(TokioRuntime);
+    let inner =
+        UdpSocket::bind(address).and_then(|socket| runtime.wrap_udp_socket(socket)).map_err(failed)?;
+    let (open, port_freed) = oneshot::channel();
+    let socket = Arc::new(InstrumentedSocket {
+        inner,
+        partitions: Arc::default(),
+        counters: Arc::default(),
+        _open: open,
+    });
+    let server = Some(server_config(crypto, &PeerOptions::default()));
+    let endpoint = Endpoint::new_with_abstract_socket(EndpointConfig::default(), server, socket, runtime);
+    let endpoint = endpoint.map_err(failed)?;
+    let mut expected = None;
+    while expected.is_none()
+        && let Ok(Some(incoming)) = timeout_at(until, endpoint.accept()).await
+    {
+        let Ok(mut connecting) = incoming.accept() else { continue };
+        let Ok(Ok(handshake)) = timeout_at(until, connecting.handshake_data()).await else { continue };
+        let name = handshake.downcast::<HandshakeData>().ok().and_then(|handshake| handshake.server_name);
+        expected = name.and_then(|name| parse_node_name(&name));
+    }
+    endpoint.close(0_u32.into(), b"node has not started yet");
+    let closed = async {
+        endpoint.wait_idle().await;
+        drop(endpoint);
+        // Resolves with an error once the socket is closed.
+        let _ = port_freed.await;
+    };
+    // The caller rebinds the port, and reports an error if it is still in use.
+    let _ = timeout(CLOSE_MAX, closed).await;
+    Ok(expected)
+}
+
+/// Creates a throwaway identity. TLS needs one before it reveals which node the peer wants to reach.
+fn placeholder_identity() -> Result<NodeIdentity, IdentityError> {
+    let key = NodeKey::create()?;
+    let signed = ClusterCa::create(ClusterId(0))?.sign(NodeId(0), &key.signing_request()?)?;
+    NodeIdentity::new(&key, signed)
+}

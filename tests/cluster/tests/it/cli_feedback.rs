@@ -1,0 +1,339 @@
+//! The CLI's feedback to users: progress while waiting, timestamps, and warnings before data loss.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::sync_channel;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use shardloom_api::nodes::NodeState;
+use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::command_line::CommandLine;
+use shardloom_harness::{ClusterOptions, artefacts, until};
+
+use crate::upgrades::wait_for_newest_level;
+
+/// How long a command may go without output. The documented limit is two seconds, and the rest is slack for a
+/// busy machine.
+const SILENCE_MAX: Duration = Duration::from_secs(4);
+/// The deadline of every other wait.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Starts a command, returns the first line of its stderr, and kills it.
+fn first_stderr_line(mut command: Command) -> Result<String> {
+    let started = Instant::now();
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let mut stderr = BufReader::new(child.stderr.take().context("no standard error")?);
+    let (sender, line) = sync_channel(1);
+    thread::spawn(move || {
+        let mut line = String::new();
+        let _ = stderr.read_line(&mut line);
+        let _ = sender.send(line);
+    });
+    let line = line.recv_timeout(SILENCE_MAX);
+    let took = started.elapsed();
+    child.kill()?;
+    child.wait()?;
+    line.with_context(|| format!("{command:?} said nothing for {took:?}"))
+}
+
+/// Runs a command in a pseudo-terminal with `typed` as input. Returns whether it succeeded, and its output.
+fn at_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> Result<(bool, String)> {
+    let inner = cluster.cli_command(args)?;
+    let line = [inner.get_program()].into_iter().chain(inner.get_args());
+    let line: Vec<String> = line.map(|word| format!("'{}'", word.to_string_lossy())).collect();
+    let mut command = Command::new("script");
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command.args(["-qec", &line.join(" "), "/dev/null"]);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("script")?;
+    child.stdin.take().context("no standard input")?.write_all(typed.as_bytes())?;
+    let output = child.wait_with_output()?;
+    Ok((output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned()))
+}
+
+#[test]
+fn change_skips_a_paused_server() {
+    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+        wait_for_newest_level(cluster)?;
+        let leader = cluster.leader()?;
+        let paused = (leader + 1) % 3;
+        cluster.pause(paused)?;
+        // Nothing listens on the first address, so the paused node would be the first to accept the change.
+        let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        let servers = vec![format!("http://{closed}"), cluster.url(paused, ""), cluster.url(leader, "")];
+        let mut command = CommandLine { servers, ..cluster.command_line() }.command(&[
+            "settings",
+            "set",
+            "flap_limit=0",
+        ])?;
+        let output = command.output()?;
+        cluster.resume(paused)?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    });
+}
+
+#[test]
+fn waiting_command_explains_why_promptly() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        let leader = cluster.leader()?;
+        let (survivor, frozen) = ((leader + 1) % 3, (leader + 2) % 3);
+        let through = |cluster: &Cluster, node: usize, args: &[&str]| {
+            CommandLine { servers: vec![cluster.url(node, "")], ..cluster.command_line() }.command(args)
+        };
+        cluster.pause(frozen)?;
+        let stderr = first_stderr_line(through(cluster, frozen, &["nodes"])?)?;
+        ensure!(
+            stderr.contains("is not responding") && stderr.contains(&cluster.url(frozen, "")),
+            "{stderr}"
+        );
+        cluster.resume(frozen)?;
+
+        cluster.kill(leader)?;
+        cluster.kill(frozen)?;
+        until("the node to see that nobody leads", WAIT_MAX, || {
+            ensure!(cluster.status(survivor)?.leader.is_none(), "somebody leads");
+            Ok(())
+        })?;
+        let guest = artefacts::guest("counter")?.display().to_string();
+        for args in [["deploy", guest.as_str()].as_slice(), &["undeploy", "counter"], &["token", "create"]] {
+            let stderr = first_stderr_line(through(cluster, survivor, args)?)?;
+            ensure!(stderr.contains("no leader") && stderr.contains("Start node"), "{args:?}: {stderr}");
+        }
+        let stderr = first_stderr_line(through(cluster, leader, &["status", "--wait", "30"])?)?;
+        ensure!(stderr.contains("requesting cluster status"), "{stderr}");
+        Ok(())
+    });
+}
+
+#[test]
+fn logs_names_unreachable_node() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        let gone = (cluster.leader()? + 1) % 3;
+        let id = cluster.id_of(gone)?;
+        cluster.kill(gone)?;
+        let output = cluster.cli_output(&["logs"])?;
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.success(), "the others answer: {stderr}");
+        ensure!(stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
+        ensure!(!stderr.contains("cannot reach any node"), "{stderr}");
+
+        // A logged-in user who specifies only the dead node.
+        let home = cluster.directory().join("home");
+        let user = |servers: Vec<String>, args: &[&str]| -> Result<Command> {
+            let mut command = CommandLine { servers, ..cluster.command_line() }.command(args)?;
+            command.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN");
+            Ok(command)
+        };
+        let others = (0..3).filter(|node| *node != gone).map(|node| cluster.url(node, "")).collect();
+        let mut login = user(others, &["login"])?.stdin(Stdio::piped()).spawn()?;
+        login.stdin.take().context("no standard input")?.write_all(cluster.token().as_bytes())?;
+        ensure!(login.wait()?.success(), "the login failed");
+        let output = user(vec![cluster.url(gone, "")], &["logs"])?.output()?;
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.success() && stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
+        Ok(())
+    });
+}
+
+fn now_ms() -> Result<u64> {
+    Ok(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?)
+}
+
+/// Returns the index, time and `at_is_latest` flag of each event that a node reports.
+fn event_times(cluster: &Cluster, node: usize) -> Result<Vec<(u64, u64, bool)>> {
+    let text = cluster.admin(node, "GET", "/v1/events?since=0&follow=false").send()?.ensure_ok()?.text();
+    let events = text.lines().filter_map(|line| line.strip_prefix("data: "));
+    events
+        .map(|event| {
+            let event: Value = serde_json::from_str(event)?;
+            let at = event["at_unix_ms"].as_u64().with_context(|| format!("no time in {event}"))?;
+            ensure!(
+                event["at"].as_str().is_some_and(|at| at.starts_with("20") && at.ends_with('Z')),
+                "{event}"
+            );
+            Ok((event["index"].as_u64().context("no index")?, at, event["at_is_latest"] == true))
+        })
+        .collect()
+}
+
+#[test]
+fn event_times_survive_restart() {
+    let started = now_ms();
+    check(ClusterOptions::new(3), |cluster| {
+        let started = started?;
+        cluster.deploy("counter", "words", &[])?;
+        cluster.cli(&["token", "create", "--role", "reader", "--name", "board"])?;
+        let node = (cluster.leader()? + 1) % 3;
+        let before = event_times(cluster, node)?;
+        let now = now_ms()?;
+        ensure!(before.iter().all(|(_, at, _)| (started..=now).contains(at)), "{started}, {now}: {before:?}");
+        ensure!(
+            before.iter().filter(|(.., is_latest)| !is_latest).count() > 1,
+            "nothing is known: {before:?}"
+        );
+
+        let year = &cluster.cli(&["audit"])?.lines().last().context("no audit")?.trim().to_owned();
+        let year = year.split_whitespace().nth(1).context("no time")?[..5].to_owned();
+        for args in [
+            ["token", "list"].as_slice(),
+            &["workloads"],
+            &["workloads", "words"],
+            &["events"],
+            &["why", "0"],
+        ] {
+            let screen = cluster.cli(args)?;
+            ensure!(screen.contains(&year) && !screen.contains("entry "), "{args:?}: {screen}");
+        }
+
+        cluster.terminate(node)?;
+        cluster.restart(node)?;
+        cluster.wait_until_served(READY_MAX)?;
+        let after = event_times(cluster, node)?;
+        ensure!(after[..before.len()] == before, "{before:?} was told, and now {after:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn events_report_node_outage_and_return() {
+    check(ClusterOptions::new(3), |cluster| {
+        let node = (cluster.leader()? + 1) % 3;
+        let id = cluster.id_of(node)?;
+        let wait_for_event = |cluster: &Cluster, what: &str| {
+            cluster.wait(what, READY_MAX, |cluster| {
+                let events = cluster.cli(&["events"])?;
+                ensure!(events.lines().any(|line| line.contains(what) && line.contains(&id)), "{events}");
+                Ok(events.matches(what).count())
+            })
+        };
+        cluster.kill(node)?;
+        wait_for_event(cluster, "node-silent")?;
+        // The next leader must know that the event was already recorded.
+        cluster.cli(&["step-down"])?;
+        cluster.restart(node)?;
+        wait_for_event(cluster, "node-returned")?;
+        ensure!(wait_for_event(cluster, "node-silent")? == 1, "it was told twice");
+        Ok(())
+    });
+}
+
+#[test]
+fn risky_drain_warns_and_prompts() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        let node = (cluster.leader()? + 1) % 3;
+        let id = cluster.id_of(node)?;
+        let loss = "one more failure can stop the cluster";
+        let state = |cluster: &Cluster| -> Result<NodeState> {
+            let nodes = cluster.status(cluster.first_running()?)?.nodes;
+            Ok(nodes.into_iter().find(|node| node.id == id).context("it is gone")?.state)
+        };
+        let (succeeded, screen) = at_terminal(cluster, &["node", "drain", &id], "no\n")?;
+        ensure!(!succeeded && screen.contains(loss) && screen.contains("nothing was changed"), "{screen}");
+        ensure!(state(cluster)? == NodeState::Live, "it is drained all the same");
+
+        let output = cluster.cli_output(&["node", "drain", &id, "--wait", "0"])?;
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.success() && stderr.contains(loss), "{stderr}");
+        ensure!(state(cluster)? == NodeState::Draining, "{}", state(cluster)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn deletion_warns_of_messages_and_timers() {
+    check(ClusterOptions::new(1), |cluster| {
+        wait_for_newest_level(cluster)?;
+        cluster.deploy("posted", "accounts", &["--state-scope", "object"])?;
+        cluster.call(0, "accounts", "ada", "order", b"bob 20")?.ensure_ok()?;
+        for key in ["bob", "eve"] {
+            cluster.cli(&["send", "accounts", key, "--method", "refuse"])?;
+        }
+        cluster.wait("both messages to be given up", WAIT_MAX, |cluster| {
+            let listed = cluster.cli(&["messages", "accounts", "--given-up"])?;
+            ensure!(listed.contains("bob") && listed.contains("eve"), "{listed}");
+            Ok(())
+        })?;
+        let (succeeded, screen) = at_terminal(cluster, &["undeploy", "accounts", "--delete-state"], "\n")?;
+        ensure!(!succeeded && screen.contains(", including 2 message(s) and 1 timer(s)."), "{screen}");
+        Ok(())
+    });
+}
+
+#[test]
+fn deletion_prompts_with_state_size() {
+    check(ClusterOptions::new(1), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        for key in ["a", "b", "c"] {
+            cluster.call(0, "counter", key, "add", b"5")?.ensure_ok()?;
+        }
+        let undeploy = ["undeploy", "counter", "--delete-state"];
+        let (succeeded, screen) = at_terminal(cluster, &undeploy, "\n")?;
+        ensure!(
+            !succeeded && screen.contains(" B of state on ") && screen.contains("nothing was changed"),
+            "{screen}"
+        );
+        ensure!(cluster.call(0, "counter", "a", "get", b"")?.ensure_ok()?.text() == "5", "the state is gone");
+
+        let (succeeded, screen) = at_terminal(cluster, &undeploy, "yes\n")?;
+        ensure!(succeeded && screen.contains("undeployed counter and deleted"), "{screen}");
+        cluster.deploy("counter", "counter", &[])?;
+        ensure!(
+            cluster.call(0, "counter", "a", "get", b"")?.ensure_ok()?.text() != "5",
+            "the state is there"
+        );
+        let (succeeded, screen) = at_terminal(cluster, &[&undeploy[..], &["--yes"]].concat(), "")?;
+        ensure!(succeeded && !screen.contains("Continue?"), "{screen}");
+        Ok(())
+    });
+}
+
+/// Starts a local TCP proxy to `node`, and returns an address for it that does not look like loopback.
+pub(crate) fn non_loopback_address(node: SocketAddr) -> Result<String> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let name = format!("{}:{}", Ipv4Addr::UNSPECIFIED, listener.local_addr()?.port());
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(server) = TcpStream::connect(node) else { continue };
+            let both = [(client.try_clone(), server.try_clone()), (Ok(server), Ok(client))];
+            for (from, to) in both {
+                let (Ok(mut from), Ok(mut to)) = (from, to) else { continue };
+                thread::spawn(move || {
+                    let _ = io::copy(&mut from, &mut to);
+                    let _ = to.shutdown(Shutdown::Both);
+                });
+            }
+        }
+    });
+    Ok(name)
+}
+
+#[test]
+fn token_over_plain_http_warns() {
+    check(ClusterOptions::new(1), |cluster| {
+        let server = non_loopback_address(cluster.node(0).addresses.http)?;
+        let line = CommandLine { servers: vec![server], ..cluster.command_line() };
+        let stderr_text = |args: &[&str]| -> Result<String> {
+            let output = line.command(args)?.output()?;
+            let stderr_text = String::from_utf8_lossy(&output.stderr).into_owned();
+            ensure!(output.status.success(), "{args:?}: {stderr_text}");
+            Ok(stderr_text)
+        };
+        let warning = stderr_text(&["nodes"])?;
+        ensure!(warning.matches("unencrypted").count() == 1, "{warning}");
+        let allowed = stderr_text(&["nodes", "--plain-http"])?;
+        ensure!(!allowed.contains("unencrypted"), "{allowed}");
+        Ok(())
+    });
+}

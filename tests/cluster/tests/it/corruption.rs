@@ -1,0 +1,266 @@
+//! Bit flips on a node's disk are either detected or harmless.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::damage::flip_bit;
+use shardloom_harness::random::Random;
+use shardloom_harness::wait::until;
+
+/// Number of bits to flip, one at a time, each in a fresh copy. `SHARDLOOM_FLIPS` overrides it.
+const FLIPS: u64 = 16;
+/// Phrases in a log or an error that show that corruption was detected.
+const CORRUPTION_PHRASES: [&str; 9] = [
+    "damage",
+    "checksum",
+    "corrupt",
+    "failed verification",
+    "digest",
+    "cannot be read",
+    "unsupported format",
+    "rebuilding",
+    "cannot read the",
+];
+
+#[test]
+fn bit_flip_is_detected_or_harmless() {
+    let flips = std::env::var("SHARDLOOM_FLIPS").ok().and_then(|text| text.parse().ok()).unwrap_or(FLIPS);
+    check(ClusterOptions::new(1), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        cluster.call(0, "words", "key", "add", b"1")?.ensure_ok()?;
+        let (id, epochs) = (cluster.status(0)?.cluster_id, cluster.shards(0)?.len());
+        cluster.kill(0)?;
+        let data = cluster.node(0).data_directory();
+        let pristine = data.with_extension("whole");
+        fs::rename(&data, &pristine)?;
+        let mut detected = 0;
+        for flip in 0..flips {
+            copy(&pristine, &data)?;
+            let location = flip_bit(&data, &mut Random::new(flip, 0))?;
+            cluster.restart(0)?;
+            let outcome =
+                check_detection(cluster, &id, epochs).with_context(|| format!("flip {flip} {location}"))?;
+            detected += u64::from(outcome);
+            if cluster.node(0).is_started() {
+                cluster.kill(0)?;
+            }
+            fs::remove_dir_all(&data)?;
+        }
+        println!("{detected} of {flips} bits were noticed, the others did no harm");
+        copy(&pristine, &data)?;
+        cluster.restart(0)?;
+        cluster.wait_until_served(READY_MAX)
+    });
+}
+
+/// Enough keys to cover most shards.
+const KEYS: usize = 60;
+/// Enough writes per key that no log holds them all, since a log retains 64 entries.
+const ROUNDS_TO_TRUNCATE_LOG: usize = 80;
+
+fn value(key: usize) -> String {
+    format!("the value of key {key:03}, which nobody else has")
+}
+
+fn put_all(cluster: &Cluster, rounds: usize) -> Result<()> {
+    for round in 0..rounds {
+        for key in 0..KEYS {
+            let value = if round + 1 == rounds { value(key) } else { format!("round {round}") };
+            cluster.call(0, "kv", &format!("k{key}"), "put", value.as_bytes())?.ensure_ok()?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the keys that hold their last value. Any other key must return an error, not a wrong value.
+fn intact_keys(cluster: &Cluster, node: usize) -> Result<Vec<usize>> {
+    let mut intact = Vec::new();
+    for key in 0..KEYS {
+        let reply = cluster.call(node, "kv", &format!("k{key}"), "get", b"")?;
+        match reply.status {
+            200 => {
+                ensure!(reply.text() == value(key), "k{key} reads {:?}", reply.text());
+                intact.push(key);
+            }
+            404 => bail!("k{key} is gone"),
+            _ => println!("k{key}: {} {}", reply.status, reply.text()),
+        }
+    }
+    Ok(intact)
+}
+
+/// Waits until every node has flushed its state and truncated its logs as far as it can. Writes as little as
+/// possible, because a long log would drop the values.
+fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
+    let rounds = |node: usize| cluster.metric::<u64>(node, "shardloom_state_flushes_total");
+    let nodes: Vec<usize> = cluster.running().map(|node| node.index).collect();
+    // The first flush may have started before the last write.
+    for flush in ["a flush", "another flush"] {
+        let before: Vec<u64> = nodes.iter().map(|node| rounds(*node)).collect::<Result<_>>()?;
+        // Only state that has changed is flushed.
+        put_all(cluster, 1)?;
+        until(flush, READY_MAX, || {
+            for (node, before) in nodes.iter().zip(&before) {
+                ensure!(rounds(*node)? > *before, "there was none on node {node}");
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Flips a bit in every copy of `value` in the state file of a stopped node.
+fn flip(data: &Path, value: &str) -> Result<()> {
+    let file = data.join("state.db/db");
+    let mut bytes = fs::read(&file)?;
+    let found: Vec<usize> =
+        (0..bytes.len() - value.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
+    ensure!(!found.is_empty(), "{value:?} is not in {}", file.display());
+    found.into_iter().for_each(|at| bytes[at + 4] ^= 8);
+    Ok(fs::write(&file, bytes)?)
+}
+
+#[test]
+fn corruption_on_every_replica_loses_nothing() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        put_all(cluster, ROUNDS_TO_TRUNCATE_LOG)?;
+        wait_until_flushed(cluster)?;
+        (0..3).try_for_each(|node| cluster.kill(node))?;
+        for node in 0..3 {
+            flip(&cluster.node(node).data_directory(), &value(node * 7))?;
+        }
+        (0..3).try_for_each(|node| cluster.restart(node))?;
+        cluster.wait_until_served(READY_MAX)?;
+        for node in 0..3 {
+            ensure!(intact_keys(cluster, node)?.len() == KEYS, "not every value is there");
+        }
+        // The rebuilt replicas are durable, so any one disk can be lost.
+        cluster.wait_until_settled(READY_MAX)?;
+        cluster.kill(0)?;
+        cluster.wait_until_served(READY_MAX)?;
+        ensure!(intact_keys(cluster, 1)?.len() == KEYS, "not every value is there without the first node");
+        Ok(())
+    });
+}
+
+#[test]
+fn sole_replica_corruption_affects_one_shard() {
+    check(ClusterOptions::new(1), |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        put_all(cluster, ROUNDS_TO_TRUNCATE_LOG)?;
+        wait_until_flushed(cluster)?;
+        cluster.kill(0)?;
+        flip(&cluster.node(0).data_directory(), &value(7))?;
+        cluster.restart(0)?;
+        cluster.wait("the sound shards to be served", READY_MAX, |cluster| {
+            let served = cluster.status(0)?.shards.served;
+            ensure!(served == 63, "{served} are");
+            Ok(())
+        })?;
+        let left = intact_keys(cluster, 0)?;
+        ensure!(left.len() >= KEYS - 8 && !left.contains(&7), "{left:?} are left");
+        let warnings = cluster.status(0)?.warnings;
+        ensure!(warnings.iter().any(|text| text.contains("is damaged on this node's disk")), "{warnings:?}");
+        let output = cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
+        ensure!(output.contains("from the remaining replicas"), "{output}");
+        let reply = cluster.call(0, "kv", "k7", "get", b"")?;
+        // The log may still have held the value.
+        let is_valid = reply.status == 404 || (reply.status == 200 && reply.text() == value(7));
+        ensure!(is_valid, "the damaged value reads {:?}", reply.text());
+        ensure!(count_intact_except(cluster, 7)? == KEYS - 1, "more than the damaged value is lost");
+        cluster.call(0, "kv", "k7", "put", value(7).as_bytes())?.ensure_ok()?;
+        cluster.kill(0)?;
+        cluster.restart(0)?;
+        cluster.wait_until_served(READY_MAX)?;
+        ensure!(intact_keys(cluster, 0)?.len() == KEYS, "not every value is there after another start");
+        Ok(())
+    });
+}
+
+/// Checks that every key except `lost` holds its last value, and returns their number.
+fn count_intact_except(cluster: &Cluster, lost: usize) -> Result<usize> {
+    let mut count = 0;
+    for key in (0..KEYS).filter(|key| *key != lost) {
+        let reply = cluster.call(0, "kv", &format!("k{key}"), "get", b"")?.ensure_ok()?;
+        ensure!(reply.text() == value(key), "k{key} reads {:?}", reply.text());
+        count += 1;
+    }
+    Ok(count)
+}
+
+#[test]
+fn complete_log_repairs_sole_replica() {
+    check(ClusterOptions::new(1), |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        put_all(cluster, 1)?;
+        wait_until_flushed(cluster)?;
+        cluster.kill(0)?;
+        flip(&cluster.node(0).data_directory(), &value(7))?;
+        cluster.restart(0)?;
+        cluster.wait_until_served(READY_MAX)?;
+        ensure!(intact_keys(cluster, 0)?.len() == KEYS, "not every value is there");
+        Ok(())
+    });
+}
+
+/// Returns true if the corruption was detected. Fails if it went undetected and caused harm.
+fn check_detection(cluster: &mut Cluster, id: &str, shards: usize) -> Result<bool> {
+    let mut exited = None;
+    let ready = wait_for_ready_or_exit(cluster, &mut exited);
+    if let Some(success) = exited {
+        let log = cluster.node(0).log_tail();
+        ensure!(!success, "it ended as if all were well");
+        ensure!(mentions_corruption(&log), "it ended without saying why:\n{log}");
+        return Ok(true);
+    }
+    ready?;
+    let status = cluster.status(0)?;
+    ensure!(status.cluster_id == id && status.shards.total as usize == shards, "another cluster: {status:?}");
+    let reply = cluster.call(0, "words", "key", "add", b"1")?;
+    if reply.status == 200 {
+        return Ok(false);
+    }
+    // Without a peer to rebuild from, the node serves nothing rather than stale data, and logs the reason.
+    let log = cluster.node(0).log_tail();
+    ensure!(
+        mentions_corruption(&reply.text()) || mentions_corruption(&log),
+        "the call failed without saying why: {}",
+        reply.text()
+    );
+    Ok(true)
+}
+
+/// Waits until the node is ready or has exited.
+fn wait_for_ready_or_exit(cluster: &mut Cluster, exited: &mut Option<bool>) -> Result<()> {
+    let deadline = std::time::Instant::now() + READY_MAX;
+    loop {
+        if let Ok(status) = cluster.node_mut(0).wait_for_exit(Duration::from_millis(20)) {
+            *exited = Some(status.success());
+            return Ok(());
+        }
+        if cluster.request(0, "GET", "/readyz").send().is_ok_and(|reply| reply.status == 200) {
+            return Ok(());
+        }
+        if std::time::Instant::now() > deadline {
+            bail!("neither ready nor ended: {}", cluster.node(0).log_tail());
+        }
+    }
+}
+
+fn mentions_corruption(text: &str) -> bool {
+    let text = text.to_lowercase();
+    CORRUPTION_PHRASES.iter().any(|word| text.contains(word))
+}
+
+/// Makes a sparse copy of a directory.
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    let status = Command::new("cp").args(["-a", "--sparse=always"]).arg(from).arg(to).status()?;
+    ensure!(status.success(), "cp ended with {status}");
+    Ok(())
+}

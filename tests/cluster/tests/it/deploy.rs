@@ -1,0 +1,187 @@
+//! Deploys through any node, and the rejection of invalid components.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use shardloom_api::nodes::NodeState;
+use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
+use shardloom_harness::{ClusterOptions, artefacts, raw};
+
+/// An empty core module: only the magic number and version.
+const CORE_MODULE: [u8; 8] = [0, b'a', b's', b'm', 1, 0, 0, 0];
+/// A digest that matches no component.
+const NO_DIGEST: &str = "0000000000000000000000000000000000000000000000000000000000000000";
+
+/// Writes a file to deploy into the cluster's directory.
+fn write_file(cluster: &Cluster, name: &str, bytes: &[u8]) -> Result<PathBuf> {
+    let path = cluster.directory().join(name);
+    std::fs::write(&path, bytes)?;
+    Ok(path)
+}
+
+/// Runs a deploy that must fail, and returns its stderr.
+fn deploy_error(cluster: &Cluster, path: &std::path::Path) -> Result<String> {
+    let output = cluster.cli_output(&["deploy", &path.display().to_string(), "--name", "bad"])?;
+    ensure!(!output.status.success(), "the deploy of {} went through", path.display());
+    Ok(String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// Checks that all nodes are alive, that the original workload works on each, and that no other workload
+/// exists.
+fn check_unchanged(cluster: &mut Cluster) -> Result<()> {
+    let workloads: Vec<Value> = cluster.admin(0, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
+    ensure!(workloads.len() == 1 && workloads[0]["name"] == "words", "{workloads:?}");
+    for index in 0..cluster.size() {
+        cluster.node_mut(index).check_alive()?;
+        cluster.call(index, "words", "still", "get", b"")?.ensure_ok()?;
+    }
+    Ok(())
+}
+
+/// Returns the compiled code files of node 0.
+fn compiled_files(cluster: &Cluster) -> Result<Vec<PathBuf>> {
+    let files = std::fs::read_dir(cluster.node(0).data_directory().join("components"))?;
+    let paths = files.map(|file| Ok(file?.path())).collect::<Result<Vec<PathBuf>>>()?;
+    Ok(paths.into_iter().filter(|path| path.extension().is_some_and(|end| end == "native")).collect())
+}
+
+#[test]
+fn readiness_waits_for_recompilation() {
+    check(ClusterOptions::new(1), |cluster| {
+        let guests = ["word-count", "kv", "counter", "echo", "scripted", "faulty"];
+        guests.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]))?;
+        cluster.terminate(0)?;
+        // Simulate an upgrade to a build with a different compiler.
+        compiled_files(cluster)?.iter().try_for_each(std::fs::remove_file)?;
+        cluster.restart(0)?;
+        cluster.wait("the node to be ready", DEPLOY_MAX, |cluster| {
+            cluster.request(0, "GET", "/readyz").send()?.ensure_ok().map(drop)
+        })?;
+        let ready = compiled_files(cluster)?.len();
+        ensure!(ready == guests.len(), "it is ready with {ready} of {} components", guests.len());
+        Ok(())
+    });
+}
+
+#[test]
+fn invalid_components_are_rejected() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+
+        let stderr = deploy_error(cluster, &write_file(cluster, "core.wasm", &CORE_MODULE)?)?;
+        ensure!(stderr.contains("module") && stderr.contains("component"), "a core module: {stderr}");
+        let stderr = deploy_error(cluster, &write_file(cluster, "garbage.wasm", b"this is no wasm at all")?)?;
+        ensure!(stderr.contains("component"), "garbage: {stderr}");
+        let stderr = deploy_error(cluster, &artefacts::guest("needs-clock")?)?;
+        ensure!(stderr.contains("shardloom:needs-clock/clock"), "the import is not named: {stderr}");
+        let component = std::fs::read(artefacts::guest("word-count")?)?;
+        deploy_error(cluster, &write_file(cluster, "half.wasm", &component[..component.len() / 2])?)?;
+        let stderr = deploy_error(cluster, &artefacts::guest("by-tenant")?)?;
+        ensure!(!stderr.is_empty(), "a shard function is no handler");
+        check_unchanged(cluster)
+    });
+}
+
+#[test]
+fn upload_must_match_length_and_digest() {
+    check(ClusterOptions::new(2), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        let component = std::fs::read(artefacts::guest("faulty")?)?;
+        let path = format!("/v1/components/{NO_DIGEST}");
+
+        let reply = cluster.admin(1, "PUT", &path).body(component.clone()).timeout(DEPLOY_MAX).send()?;
+        ensure!((400..500).contains(&reply.status), "wrong digest: {} {}", reply.status, reply.text());
+        let head = format!(
+            "PUT {path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {}\r\ncontent-length: {}\r\n\r\n",
+            cluster.token(),
+            component.len() + 1_000_000
+        );
+        // Send less than the declared length, then drop the connection.
+        raw::send(cluster.node(0).addresses.http, head.as_bytes(), 5_000, Duration::from_secs(2))?;
+        let reply = cluster.put_workload(0, "bad", NO_DIGEST)?;
+        ensure!((400..500).contains(&reply.status), "unknown digest: {} {}", reply.status, reply.text());
+        let reply = cluster.admin(0, "PUT", "/v1/components/not-a-digest").body(component).send()?;
+        ensure!((400..500).contains(&reply.status), "no digest: {} {}", reply.status, reply.text());
+        check_unchanged(cluster)
+    });
+}
+
+#[test]
+fn undeploy_reaches_every_node() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        cluster.call(2, "words", "key", "", b"")?.ensure_ok()?;
+        cluster.cli(&["undeploy", "words"])?;
+        for index in 0..3 {
+            cluster.wait("the workload to be unknown", Duration::from_secs(10), |cluster| {
+                let reply = cluster.call(index, "words", "key", "", b"")?;
+                ensure!(reply.code() == "unknown-workload", "{} {}", reply.status, reply.text());
+                Ok(())
+            })?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn new_node_runs_existing_workloads() {
+    check(ClusterOptions::new(2), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        let late = cluster.join()?;
+        cluster.wait_for_members(3, Duration::from_secs(60))?;
+        let id = cluster.id_of(late)?;
+        cluster.wait("the new node to run calls", Duration::from_secs(60), |cluster| {
+            let shards = cluster.shards(0)?;
+            ensure!(shards.iter().any(|shard| shard.owner.as_ref() == Some(&id)), "it owns nothing");
+            let answered = (0..200).any(|key| {
+                let reply = cluster
+                    .call(late, "words", &format!("k{key}"), "", b"")
+                    .and_then(|reply| reply.ensure_ok());
+                reply.ok().and_then(|reply| reply.owner_stamp()).is_some_and(|stamp| stamp.node == id)
+            });
+            ensure!(answered, "it answers nothing");
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn guest_faults_affect_only_their_call() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        cluster.deploy("faulty", "faulty", &[])?;
+        for (method, statuses, codes) in [
+            ("trap", [500, 500], ["guest-trap", "guest-trap"]),
+            ("panic", [500, 500], ["guest-trap", "guest-trap"]),
+            ("loop", [504, 500], ["guest-timeout", "guest-limit"]),
+            ("alloc", [500, 500], ["guest-limit", "guest-trap"]),
+            ("recurse", [500, 500], ["guest-limit", "guest-trap"]),
+            ("big-reply", [500, 500], ["guest-limit", "guest-trap"]),
+            ("many-headers", [500, 500], ["guest-limit", "guest-trap"]),
+            ("log-flood", [504, 500], ["guest-timeout", "guest-limit"]),
+            ("invalid", [400, 400], ["invalid", "invalid"]),
+            ("not-found", [404, 404], ["not-found", "not-found"]),
+            ("conflict", [409, 409], ["conflict", "conflict"]),
+            ("failed", [422, 422], ["failed", "failed"]),
+        ] {
+            let reply = cluster.call(0, "faulty", "key", method, b"")?;
+            let describe = || format!("{method}: {} {}", reply.status, reply.text());
+            ensure!(statuses.contains(&reply.status) && codes.contains(&reply.code().as_str()), describe());
+            let problem: Value = reply.json().with_context(describe)?;
+            ensure!(problem["executed"] == "rolled-back", describe());
+            // The same shard serves the next call normally.
+            cluster.call(1, "faulty", "key", "ok", b"fine")?.ensure_ok().with_context(describe)?;
+            cluster.call(2, "words", "neighbour", "", b"")?.ensure_ok().with_context(describe)?;
+        }
+        for index in 0..3 {
+            cluster.node_mut(index).check_alive()?;
+        }
+        ensure!(
+            cluster.status(0)?.nodes.iter().all(|node| node.state == NodeState::Live),
+            "a node is not live"
+        );
+        Ok(())
+    });
+}

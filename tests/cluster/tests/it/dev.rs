@@ -1,0 +1,278 @@
+//! `shardloom dev`: a cluster in one process, and the removal of its nodes.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+use shardloom_harness::cluster::READY_MAX;
+use shardloom_harness::http::HttpClient;
+use shardloom_harness::process::clean_environment;
+use shardloom_harness::{artefacts, until, wait};
+
+/// Timeout for a process to exit after a signal.
+const EXIT_MAX: Duration = Duration::from_secs(30);
+const NODES: u16 = 3;
+/// Total nodes of the clusters that this process has started.
+static NODES_STARTED: AtomicU16 = AtomicU16::new(0);
+
+/// A `shardloom dev` process and its cluster directory. The process is killed on drop.
+struct DevProcess {
+    directory: tempfile::TempDir,
+    port: u16,
+    child: Option<Child>,
+}
+
+impl DevProcess {
+    fn new() -> Result<DevProcess> {
+        // Start the port search at a different offset for each process and test.
+        let before = u32::from(NODES_STARTED.fetch_add(NODES, Ordering::Relaxed));
+        let first_port = 12_000 + (std::process::id() + before) % 1_800 * 10;
+        let first_port = u16::try_from(first_port)?;
+        let port =
+            (first_port..32_000).step_by(10).find(|port| ports_are_free(*port)).context("no free ports")?;
+        Ok(DevProcess { directory: tempfile::tempdir()?, port, child: None })
+    }
+
+    fn command(&self) -> Result<Command> {
+        let mut command = Command::new(artefacts::binary()?);
+        clean_environment(&mut command, self.directory.path());
+        command.stdin(Stdio::null());
+        Ok(command)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
+    /// Starts the process, and waits until it reports that it serves on `nodes` nodes.
+    fn start(&mut self, nodes: u16) -> Result<()> {
+        let mut command = self.command()?;
+        command.args(["dev", "--shards", "16", "--nodes", &NODES.to_string()]);
+        command.arg("--data").arg(self.data());
+        self.run(command, nodes)
+    }
+
+    fn run(&mut self, mut command: Command, nodes: u16) -> Result<()> {
+        command.args(["--http-port", &self.port.to_string()]);
+        let (out, err) = (File::create(self.file("out"))?, File::create(self.file("err"))?);
+        self.child = Some(command.stdout(out).stderr(err).spawn().context("shardloom dev")?);
+        self.wait_for("out", &format!("serves 16 shards on {nodes} node(s)"))
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn read_output(&self, name: &str) -> String {
+        std::fs::read_to_string(self.file(name)).unwrap_or_default()
+    }
+
+    /// Waits until the output file `name` contains `expected`. Fails if the process has exited.
+    fn wait_for(&mut self, name: &str, expected: &str) -> Result<()> {
+        until(&format!("{expected:?}"), READY_MAX * 2, || {
+            ensure!(
+                self.read_output(name).contains(expected),
+                "it said {}{}",
+                self.read_output("out"),
+                self.read_output("err")
+            );
+            Ok(())
+        })?;
+        self.check_running()
+    }
+
+    /// Fails if the process has exited.
+    fn check_running(&mut self) -> Result<()> {
+        let child = self.child.as_mut().context("it was not started")?;
+        if let Some(status) = child.try_wait()? {
+            let message = format!("it ended by itself ({status}): {}", self.read_output("err"));
+            return Err(wait::FatalError(message).into());
+        }
+        Ok(())
+    }
+
+    fn signal(&self, signal: &str) -> Result<()> {
+        let child = self.child.as_ref().context("it was not started")?;
+        let status = Command::new("kill").args([&format!("-{signal}"), &child.id().to_string()]).status()?;
+        ensure!(status.success(), "no signal {signal}");
+        Ok(())
+    }
+
+    /// Stops the process with SIGINT, like Ctrl-C.
+    fn stop(&mut self) -> Result<()> {
+        self.stop_with("INT")
+    }
+
+    fn stop_with(&mut self, signal: &str) -> Result<()> {
+        self.signal(signal)?;
+        let child = self.child.as_mut().context("it was not started")?;
+        let status = until("the end", EXIT_MAX, || child.try_wait()?.context("it still runs"))?;
+        ensure!(status.success(), "it ended with {status}: {}", self.read_output("err"));
+        self.child = None;
+        Ok(())
+    }
+
+    /// Runs the CLI against all of the original nodes. The node that is never removed is listed first,
+    /// because a removed node may exit while it is responding.
+    fn cli(&self, args: &[&str]) -> Result<String> {
+        let servers: Vec<String> =
+            (0..NODES).rev().map(|index| format!("http://127.0.0.1:{}", self.port + index * 10)).collect();
+        let token = std::fs::read_to_string(self.data().join("node-1/admin.token"))?;
+        let mut command = self.command()?;
+        command.env("SHARDLOOM_SERVER", servers.join(",")).env("SHARDLOOM_ADMIN_TOKEN", token.trim());
+        let output = command.args(args).output()?;
+        ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Returns each member's node number and ID.
+    fn ids(&self) -> Result<Vec<(u16, String)>> {
+        let nodes: Vec<Value> = serde_json::from_str(&self.cli(&["nodes", "--json"])?)?;
+        let numbered = nodes.iter().map(|node| {
+            let port =
+                node["http"].as_str().and_then(|http| http.rsplit(':').next()).context("no address")?;
+            let id = node["id"].as_str().context("no id")?;
+            Ok(((port.parse::<u16>()? - self.port) / 10 + 1, id.to_owned()))
+        });
+        numbered.collect()
+    }
+
+    fn id_of(&self, index: u16) -> Result<String> {
+        let id = self.ids()?.into_iter().find(|(number, _)| *number == index);
+        Ok(id.with_context(|| format!("node {index} is no member"))?.1)
+    }
+
+    /// Drains and removes a node, then waits until the process reports it and continues with the other nodes.
+    fn remove(&mut self, index: u16) -> Result<()> {
+        let id = self.id_of(index)?;
+        self.cli(&["node", "drain", &id, "--wait", "60"])?;
+        self.cli(&["node", "remove", &id])?;
+        self.wait_for("err", &format!("node-{index} was removed from the cluster and has stopped"))?;
+        self.cli(&["status", "--wait", "60"])?;
+        ensure!(self.ids()?.iter().all(|(number, _)| *number != index), "it is a member still");
+        self.check_running()
+    }
+}
+
+impl Drop for DevProcess {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+fn ports_are_free(port: u16) -> bool {
+    let at = |port| (Ipv4Addr::LOCALHOST, port);
+    (0..NODES).map(|index| port + index * 10).all(|port| {
+        TcpListener::bind(at(port)).is_ok()
+            && UdpSocket::bind(at(port + 1)).is_ok()
+            && UdpSocket::bind(at(port + 2)).is_ok()
+    })
+}
+
+/// Runs a command that must fail, and returns its error.
+fn cli_error(dev: &DevProcess, args: &[&str]) -> Result<String> {
+    match dev.cli(args) {
+        Ok(output) => bail!("{args:?} was taken: {output}"),
+        Err(error) => Ok(error.to_string()),
+    }
+}
+
+fn check_exists(path: &Path) -> Result<()> {
+    ensure!(path.exists(), "{} is not there", path.display());
+    Ok(())
+}
+
+#[test]
+fn removed_nodes_stay_removed_after_restart() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    dev.start(3)?;
+    dev.remove(2)?;
+    check_exists(&dev.data().join("node-2"))?;
+    dev.stop()?;
+
+    dev.start(2)?;
+    let output = dev.read_output("err");
+    ensure!(output.contains("skipping node-2, which was removed from the cluster"), "{output}");
+    // The node that bootstrapped the cluster can be removed too.
+    dev.remove(1)?;
+    dev.stop()?;
+
+    dev.start(1)?;
+    let last = dev.id_of(3)?;
+    for args in [["node", "drain", &last].as_slice(), &["node", "remove", "--force", &last]] {
+        let output = cli_error(&dev, args)?;
+        ensure!(output.contains("stop its nodes and delete their data"), "{output}");
+    }
+    dev.cli(&["status", "--wait", "60"])?;
+    dev.stop()?;
+
+    // Deleting a node's data frees its slot for a new node.
+    std::fs::remove_dir_all(dev.data().join("node-2"))?;
+    dev.start(2)?;
+    ensure!(dev.ids()?.len() == 2, "{:?}", dev.ids()?);
+    dev.stop()
+}
+
+#[test]
+fn temporary_cluster_cleans_up_on_signals() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    let temporary = dev.file("tmp");
+    std::fs::create_dir(&temporary)?;
+    let left = || Ok::<_, std::io::Error>(std::fs::read_dir(&temporary)?.count());
+    let home = dev.directory.path().to_owned();
+    let started_by = |program: &str, options: &[&str]| -> Result<Command> {
+        let mut command = Command::new(program);
+        command.args(options).arg(artefacts::binary()?).args(["dev", "--shards", "16", "--nodes", "1"]);
+        clean_environment(&mut command, &home);
+        command.stdin(Stdio::null()).env("TMPDIR", &temporary);
+        Ok(command)
+    };
+    for signal in ["TERM", "HUP"] {
+        // The tests may themselves run under nohup, and children inherit ignored signals.
+        dev.run(started_by("env", &["--default-signal=HUP"])?, 1)?;
+        ensure!(left()? == 1, "its directory is elsewhere");
+        dev.stop_with(signal)?;
+        ensure!(left()? == 0, "after {signal} something is left");
+    }
+    // Under nohup, the process survives SIGHUP.
+    dev.run(started_by("nohup", &[])?, 1)?;
+    dev.signal("HUP")?;
+    dev.check_running()?;
+    dev.stop()
+}
+
+#[test]
+fn grants_reach_localhost_but_not_nodes() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    let mut command = dev.command()?;
+    command.args(["dev", "--shards", "16", "--nodes", "1", "--listen", "0.0.0.0"]);
+    command.arg("--data").arg(dev.data());
+    dev.run(command, 1)?;
+    let host = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let (own, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.port));
+    let component = artefacts::guest("web-faulty")?.display().to_string();
+    let grants = [&own, &node].map(|at| format!("--grant=http:{at}"));
+    dev.cli(&["deploy", &component, "--key-from", "path:1", &grants[0], &grants[1]])?;
+    std::thread::spawn(move || {
+        let (stream, _) = host.accept()?;
+        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+        (&stream).write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello")
+    });
+    // Use an address that a node bound only to 127.0.0.1 would not serve.
+    let url = format!("http://127.0.0.2:{}/w/web-faulty/fetch", dev.port);
+    for (at, expected) in [(own, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")] {
+        let body =
+            HttpClient::new().request("POST", &url).body(format!("http://{at}/healthz")).send()?.text();
+        ensure!(body == expected, "{at}: {body}");
+    }
+    dev.stop()
+}

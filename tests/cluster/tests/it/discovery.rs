@@ -1,0 +1,248 @@
+//! Machines that run the same command line form one cluster, regardless of start order and crashes.
+//!
+//! `SHARDLOOM_RUNS=50` sets the number of clusters to form.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use shardloom_api::nodes::NodeState;
+use shardloom_api::status::Status;
+use shardloom_harness::capability::Capability;
+use shardloom_harness::name_server::NameServer;
+use shardloom_harness::network::Network;
+use shardloom_harness::process::NodeProcess;
+use shardloom_harness::random::Random;
+use shardloom_harness::{HttpClient, until};
+use tempfile::TempDir;
+
+/// Default number of clusters to form.
+const RUNS: u64 = 2;
+/// Timeout for the machines to form one cluster.
+const BOOTSTRAP_MAX: Duration = Duration::from_secs(60);
+/// Latest time after the start at which a node is killed. The cluster has formed by then.
+const KILLED_WITHIN_MS: usize = 4_000;
+
+/// Machines that run the same command line.
+struct Machines {
+    nodes: Vec<NodeProcess>,
+    flags: Vec<String>,
+    http: HttpClient,
+    _network: Network,
+    _directory: TempDir,
+}
+
+impl Machines {
+    fn new(count: usize, expect: usize) -> Result<Machines> {
+        Machines::in_network(Network::loopback()?, count, expect, |nodes| {
+            nodes.iter().map(|node| node.addresses.peer.to_string()).collect::<Vec<_>>().join(",")
+        })
+    }
+
+    /// Creates machines in `network` that discover each other through the `--find` value that `find` returns.
+    fn in_network(
+        mut network: Network,
+        count: usize,
+        expect: usize,
+        find: impl Fn(&[NodeProcess]) -> String,
+    ) -> Result<Machines> {
+        let directory = tempfile::tempdir()?;
+        let secret = directory.path().join("secret");
+        fs::write(&secret, "3b1f7c02d5e94a6688aa0c17f4e2d9b3\n")?;
+        let node = |index| {
+            let mut node = NodeProcess::new(index, network.addresses(index)?, directory.path());
+            node.launcher = network.launcher(index);
+            Ok(node)
+        };
+        let nodes: Vec<NodeProcess> = (0..count).map(node).collect::<Result<_>>()?;
+        let flags = format!(
+            "--secret-file {} --expect {expect} --find {} --shards 16",
+            secret.display(),
+            find(&nodes)
+        );
+        let flags = flags.split(' ').map(str::to_owned).chain(network.flags()).collect();
+        Ok(Machines { nodes, flags, http: HttpClient::new(), _network: network, _directory: directory })
+    }
+
+    fn start(&mut self, index: usize) -> Result<()> {
+        self.nodes[index].start(&self.flags)
+    }
+
+    fn status(&self, index: usize) -> Result<Status> {
+        let node = &self.nodes[index];
+        let token =
+            fs::read_to_string(node.data_directory().join("admin.token")).context("no admin token yet")?;
+        let url = format!("http://{}/v1/status", node.addresses.http);
+        self.http.request("GET", url).token(token.trim()).send()?.ensure_ok()?.json()
+    }
+
+    /// Waits until these machines form one serving cluster, and returns its ID.
+    fn wait_for_cluster(&mut self, indices: &[usize]) -> Result<String> {
+        let result = until("one cluster", BOOTSTRAP_MAX, || {
+            let mut clusters = BTreeSet::new();
+            for index in indices {
+                self.nodes[*index].check_alive()?;
+                let status = self.status(*index)?;
+                let live = status.nodes.iter().filter(|node| node.state == NodeState::Live).count();
+                ensure!(live == indices.len(), "{live} of {} nodes live", indices.len());
+                ensure!(status.shards.all_served(), "{:?}", status.shards);
+                clusters.insert(status.cluster_id);
+            }
+            ensure!(clusters.len() == 1, "{clusters:?}");
+            clusters.pop_first().context("no cluster")
+        });
+        result.with_context(|| self.logs())
+    }
+
+    fn logs(&self) -> String {
+        self.nodes.iter().map(|node| format!("--- node {}\n{}\n", node.index, node.log_tail())).collect()
+    }
+}
+
+#[test]
+fn simultaneous_start_forms_one_cluster() {
+    let runs = std::env::var("SHARDLOOM_RUNS").map_or(RUNS, |runs| runs.parse().expect("a number"));
+    for seed in 0..runs {
+        bootstrap_with_crashes(seed).unwrap_or_else(|error| panic!("seed {seed}: {error:#}"));
+    }
+}
+
+/// Starts five machines with `--expect 3`, and kills two at random times. One restarts immediately, and the
+/// other after the cluster has formed.
+fn bootstrap_with_crashes(seed: u64) -> Result<()> {
+    let mut random = Random::new(seed, 0);
+    let mut machines = Machines::new(5, 3)?;
+    (0..5).try_for_each(|index| machines.start(index))?;
+    let first = random.below(5);
+    let second = (first + 1 + random.below(4)) % 5;
+    let mut moments = [random.below(KILLED_WITHIN_MS), random.below(KILLED_WITHIN_MS)];
+    moments.sort_unstable();
+    sleep(Duration::from_millis(moments[0] as u64));
+    machines.nodes[first].kill()?;
+    machines.start(first)?;
+    sleep(Duration::from_millis((moments[1] - moments[0]) as u64));
+    machines.nodes[second].kill()?;
+    let others: Vec<usize> = (0..5).filter(|index| *index != second).collect();
+    let cluster = wait_until_serving(&mut machines, &others)?;
+    machines.start(second)?;
+    let all = machines.wait_for_cluster(&[0, 1, 2, 3, 4])?;
+    ensure!(all == cluster, "{all} and {cluster}");
+    println!("seed {seed}: nodes {first} and {second} were killed after {moments:?} ms; one cluster");
+    Ok(())
+}
+
+/// Waits until these machines serve, whether or not the stopped machine is a member.
+fn wait_until_serving(machines: &mut Machines, indices: &[usize]) -> Result<String> {
+    let result = until("a cluster without the one that is away", BOOTSTRAP_MAX, || {
+        let mut clusters = BTreeSet::new();
+        for index in indices {
+            machines.nodes[*index].check_alive()?;
+            let status = machines.status(*index)?;
+            ensure!(status.shards.all_served(), "{:?}", status.shards);
+            clusters.insert(status.cluster_id);
+        }
+        ensure!(clusters.len() == 1, "{clusters:?}");
+        clusters.pop_first().context("no cluster")
+    });
+    result.with_context(|| machines.logs())
+}
+
+#[test]
+fn same_command_joins_and_rejoins() {
+    let run = || -> Result<()> {
+        let mut machines = Machines::new(4, 2)?;
+        machines.start(0)?;
+        // A single machine never bootstraps, however long it waits.
+        until("the first machine to wait", BOOTSTRAP_MAX, || {
+            let log = fs::read_to_string(machines.nodes[0].log_path())?;
+            ensure!(log.contains("found 1 of 2 nodes"), "{log}");
+            Ok(())
+        })?;
+        machines.start(1)?;
+        let cluster = machines.wait_for_cluster(&[0, 1])?;
+        machines.start(2)?;
+        machines.start(3)?;
+        ensure!(machines.wait_for_cluster(&[0, 1, 2, 3])? == cluster);
+        for index in 0..4 {
+            machines.nodes[index].kill()?;
+        }
+        (0..4).try_for_each(|index| machines.start(index))?;
+        ensure!(machines.wait_for_cluster(&[0, 1, 2, 3])? == cluster);
+        Ok(())
+    };
+    run().unwrap_or_else(|error| panic!("{error:#}"));
+}
+
+#[test]
+fn discovers_by_dns_srv_and_lan() {
+    if !Capability::all_available(&[Capability::Namespaces, Capability::NameServer]) {
+        return;
+    }
+    let run = |find: &str| -> Result<()> {
+        let network = Network::namespaces()?;
+        let outside = network.as_namespaces()?.bridge_address();
+        let mut machines = Machines::in_network(network, 4, 3, |_| find.to_owned())?;
+        let records = machines.nodes.iter().flat_map(|node| {
+            let (name, peer) = (format!("node-{}.test", node.index), node.addresses.peer);
+            [
+                format!("--host-record={name},{}", peer.ip()),
+                format!("--host-record=all.test,{}", peer.ip()),
+                format!("--srv-host=_shardloom._udp.nodes.test,{name},{}", peer.port()),
+            ]
+        });
+        let _names = NameServer::start(outside, &records.collect::<Vec<_>>())?;
+        (0..3).try_for_each(|index| machines.start(index))?;
+        machines.wait_for_cluster(&[0, 1, 2])?;
+        if find == "lan" {
+            // Existing members remain discoverable on the LAN.
+            machines.start(3)?;
+            machines.wait_for_cluster(&[0, 1, 2, 3])?;
+        }
+        Ok(())
+    };
+    for find in ["dns:all.test", "srv:_shardloom._udp.nodes.test", "lan"] {
+        run(find).unwrap_or_else(|error| panic!("{find}: {error:#}"));
+    }
+}
+
+#[test]
+fn cloned_machines_are_reported() -> Result<()> {
+    let mut machines = Machines::new(2, 2)?;
+    let wait_for_log = |machines: &Machines, expected: &str| {
+        until(expected, BOOTSTRAP_MAX, || {
+            ensure!(machines.nodes[0].log_tail().contains(expected), "{}", machines.logs());
+            Ok(())
+        })
+    };
+    machines.start(0)?;
+    wait_for_log(&machines, "1 of 2 nodes")?;
+    machines.nodes[0].kill()?;
+    let [image, clone] = [0, 1].map(|index| machines.nodes[index].data_directory());
+    ensure!(std::process::Command::new("cp").arg("-aT").args([&image, &clone]).status()?.success());
+    (0..2).try_for_each(|index| machines.start(index))?;
+    wait_for_log(&machines, "are clones")?;
+
+    machines.nodes[1].kill()?;
+    fs::rename(&clone, clone.with_extension("away"))?;
+    machines.start(1)?;
+    machines.wait_for_cluster(&[0, 1]).map(drop)
+}
+
+#[test]
+fn different_secret_forms_separate_cluster() {
+    let run = || -> Result<()> {
+        let mut machines = Machines::new(2, 1)?;
+        machines.start(0)?;
+        let cluster = machines.wait_for_cluster(&[0])?;
+        let other: PathBuf = machines.nodes[1].data_directory().with_extension("secret");
+        fs::write(&other, "ffffffffffffffff0123456789abcdef")?;
+        machines.flags[1] = other.display().to_string();
+        machines.start(1)?;
+        ensure!(machines.wait_for_cluster(&[1])? != cluster);
+        Ok(())
+    };
+    run().unwrap_or_else(|error| panic!("{error:#}"));
+}

@@ -1,0 +1,115 @@
+//! Erasing one object, by a command or from its handler.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::http::call_path;
+
+use crate::backup::back_up;
+use crate::upgrades::wait_for_newest_level;
+
+/// Timeout for any step on a loaded machine.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+/// Data that no backup may contain after the erase.
+const PRIVATE: &str = "private-words";
+/// The key of the object that holds the private data.
+const CUSTOMER: &str = "customer@example.org";
+
+fn call_text(cluster: &Cluster, workload: &str, key: &str, method: &str, body: &str) -> Result<String> {
+    Ok(cluster.call(cluster.first_running()?, workload, key, method, body.as_bytes())?.ensure_ok()?.text())
+}
+
+/// Takes a backup, and returns true if any shard's state contains `needle`.
+fn is_in_backup(cluster: &Cluster, name: &str, needle: &str) -> Result<bool> {
+    for file in fs::read_dir(format!("{}/shards", back_up(cluster, name)?))? {
+        if fs::read(file?.path())?.windows(needle.len()).any(|part| part == needle.as_bytes()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+#[test]
+fn erase_removes_only_target_object() {
+    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+        wait_for_newest_level(cluster)?;
+        for guest in ["posted", "timed", "kv"] {
+            cluster.deploy(guest, guest, &["--state-scope", "object"])?;
+        }
+        let similar_key = format!("{CUSTOMER}.uk");
+        let note = |node| {
+            let request = cluster.request(node, "POST", &call_path("posted", CUSTOMER, "note"));
+            request.header("idempotency-key", "once").body(PRIVATE).send()
+        };
+        note(0)?.ensure_ok()?;
+        cluster.cli(&["send", "posted", CUSTOMER, "--method", "refuse", "--body", PRIVATE])?;
+        cluster.cli(&["send", "posted", CUSTOMER, "--method", "trap", "--body", PRIVATE])?;
+        call_text(cluster, "timed", CUSTOMER, "set", &format!("remind +3600000 add {PRIVATE}"))?;
+        call_text(cluster, "timed", CUSTOMER, "keep", &format!("session 3600000 {PRIVATE}"))?;
+        call_text(cluster, "kv", CUSTOMER, "put", &PRIVATE.repeat(20_000))?;
+        cluster.wait("a message to be given up", WAIT_MAX, |cluster| {
+            ensure!(cluster.cli(&["messages", "posted", "--given-up"])?.contains(CUSTOMER), "not yet");
+            Ok(())
+        })?;
+        ensure!(is_in_backup(cluster, "before", PRIVATE)?);
+
+        // Use each node, so that some requests are forwarded to the owner.
+        for (node, workload) in ["posted", "timed", "kv"].into_iter().enumerate() {
+            let erased = cluster.cli(&["erase", workload, CUSTOMER, "--server", &cluster.url(node, "")])?;
+            ensure!(erased.starts_with("erased "), "{erased}");
+        }
+        ensure!(!is_in_backup(cluster, "after", PRIVATE)? && !is_in_backup(cluster, "keys", CUSTOMER)?);
+        let logs = cluster.cli(&["audit"])? + &cluster.cli(&["logs"])?;
+        ensure!(logs.contains("erase the object of kv") && !logs.contains(CUSTOMER), "{logs}");
+        ensure!(note(1)?.status == 502, "a retry has brought the note back");
+
+        call_text(cluster, "posted", &similar_key, "add", "5")?;
+        let again = cluster.cli(&["erase", "posted", CUSTOMER])?;
+        ensure!(again.contains("has no data in"), "{again}");
+        ensure!(call_text(cluster, "posted", &similar_key, "get", "")? == "5");
+        let sent = cluster.cli(&["send", "posted", CUSTOMER, "--method", "add", "--body", "1", "--wait"])?;
+        ensure!(sent.trim() == "1", "a new object does not begin empty: {sent}");
+        let idle = cluster.cli(&["state", "posted", CUSTOMER, "--delete", "nonsense"])?;
+        ensure!(idle.starts_with("changed 0 row(s)"), "{idle}");
+        Ok(())
+    });
+}
+
+#[test]
+fn handler_erases_object_on_commit() {
+    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+        cluster.deploy("closing", "w", &["--state-scope", "object"])?;
+        for key in ["ada", "cy"] {
+            call_text(cluster, "w", key, "add", "30")?;
+        }
+        ensure!(cluster.call(0, "w", "ada", "close", b"trap")?.code() == "guest-trap");
+        ensure!(call_text(cluster, "w", "ada", "get", "")? == "30");
+
+        // Pause timers, so that none runs before the node is killed.
+        cluster.cli(&["pause", "w"])?;
+        call_text(cluster, "w", "ada", "close", "bob")?;
+        call_text(cluster, "w", "cy", "close", "bob")?;
+        let left = cluster.cli(&["objects", "w"])?;
+        ensure!(!left.contains("ada") && !left.contains("cy"), "{left}");
+        cluster.kill(0)?;
+        cluster.restart(0)?;
+        cluster.wait_until_served(WAIT_MAX)?;
+        ensure!(call_text(cluster, "w", "ada", "get", "")? == "0");
+
+        cluster.cli(&["resume", "w"])?;
+        cluster.wait("the balances to be bob's, and the rest gone", WAIT_MAX, |cluster| {
+            let left = [cluster.cli(&["objects", "w"])?, cluster.cli(&["timers", "w"])?];
+            ensure!(left[0] == "bob\n" && left[1].matches("statement").count() == 1, "{left:?}");
+            ensure!(call_text(cluster, "w", "bob", "get", "")? == "60", "not yet");
+            Ok(())
+        })?;
+
+        cluster.deploy("closing", "by-shard", &[])?;
+        let rejected = cluster.call(0, "by-shard", "ada", "close", b"bob")?.text();
+        ensure!(rejected.contains("this workload uses shard scope"), "{rejected}");
+        Ok(())
+    });
+}

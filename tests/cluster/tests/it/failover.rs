@@ -1,0 +1,212 @@
+//! When nodes are killed or suspended, the others serve their shards.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use shardloom_api::nodes::NodeState;
+use shardloom_api::shards::ShardState;
+use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::load::CounterLoad;
+use shardloom_harness::{ClusterOptions, EpochChecker, http};
+
+/// Failover timeout on a loaded machine. The benchmarks measure the actual time.
+const FAILOVER_MAX: Duration = Duration::from_secs(60);
+/// Enough keys to cover every node.
+const KEYS: usize = 40;
+
+/// Returns a running node that is not the leader.
+fn follower(cluster: &Cluster) -> Result<usize> {
+    let leader = cluster.leader()?;
+    let other = cluster.running().map(|node| node.index).find(|index| *index != leader);
+    other.context("all nodes lead")
+}
+
+/// Calls every key through every running node, retrying until all succeed.
+fn call_all_keys(cluster: &Cluster, witness: &mut EpochChecker) -> Result<()> {
+    for key in 0..KEYS {
+        for node in cluster.running().map(|node| node.index).collect::<Vec<_>>() {
+            cluster.wait("an answer", FAILOVER_MAX, |cluster| {
+                let reply = cluster.call(node, "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
+                witness.record(&reply)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until every survivor reports all shards as served by a node other than `victim`.
+fn wait_for_failover(cluster: &Cluster, victim: &str) -> Result<()> {
+    cluster.wait("new owners", FAILOVER_MAX, |cluster| {
+        for node in cluster.running() {
+            for shard in cluster.shards(node.index)? {
+                let moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
+                ensure!(moved && shard.state == ShardState::Served, "{shard:?}");
+            }
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn killed_owner_fails_over() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        let mut witness = EpochChecker::default();
+        call_all_keys(cluster, &mut witness)?;
+        let victim = follower(cluster)?;
+        let id = cluster.id_of(victim)?;
+        cluster.kill(victim)?;
+        wait_for_failover(cluster, &id)?;
+        call_all_keys(cluster, &mut witness)?;
+        cluster.wait("the victim to be silent", FAILOVER_MAX, |cluster| {
+            let state =
+                cluster.status(cluster.first_running()?)?.nodes.into_iter().find(|node| node.id == id);
+            let state = state.context("it is no member any more")?.state;
+            ensure!(state == NodeState::Silent, "it is {state}");
+            Ok(())
+        })?;
+
+        cluster.restart(victim)?;
+        cluster.wait_for_members(3, FAILOVER_MAX)?;
+        cluster.wait_until_served(FAILOVER_MAX)?;
+        call_all_keys(cluster, &mut witness)?;
+        witness.verify()
+    });
+}
+
+#[test]
+fn killed_leader_fails_over() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        let mut witness = EpochChecker::default();
+        call_all_keys(cluster, &mut witness)?;
+        let victim = cluster.leader()?;
+        let id = cluster.id_of(victim)?;
+        cluster.kill(victim)?;
+        wait_for_failover(cluster, &id)?;
+        ensure!(cluster.leader()? != victim, "a dead node leads");
+        call_all_keys(cluster, &mut witness)?;
+        witness.verify()
+    });
+}
+
+#[test]
+fn suspended_owner_never_serves_old_epoch() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        let mut witness = EpochChecker::default();
+        call_all_keys(cluster, &mut witness)?;
+        let victim = follower(cluster)?;
+        let id = cluster.id_of(victim)?;
+        cluster.pause(victim)?;
+
+        // Call only the survivors, since the suspended node would not respond.
+        let survivors: Vec<usize> =
+            cluster.running().map(|node| node.index).filter(|index| *index != victim).collect();
+        for key in 0..KEYS {
+            cluster.wait("an answer", FAILOVER_MAX, |cluster| {
+                let reply =
+                    cluster.call(survivors[key % 2], "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
+                ensure!(
+                    reply.owner_stamp().is_some_and(|stamp| stamp.node != id),
+                    "the halted node answered"
+                );
+                witness.record(&reply)
+            })?;
+        }
+        cluster.resume(victim)?;
+        // Call it immediately, while it may still hold its old epoch.
+        for key in 0..KEYS {
+            let path = shardloom_harness::http::call_path("words", &format!("k{key}"), "");
+            let reply = cluster.request(victim, "POST", &path).timeout(http::REPLY_MAX).send()?;
+            if reply.status == 200 {
+                witness.record(&reply)?;
+            }
+        }
+        cluster.wait_for_members(3, FAILOVER_MAX)?;
+        call_all_keys(cluster, &mut witness)?;
+        witness.verify()
+    });
+}
+
+#[test]
+fn quorum_loss_rejects_calls() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("word-count", "words", &[])?;
+        let survivor = cluster.leader()?;
+        for victim in (0..3).filter(|index| *index != survivor) {
+            cluster.kill(victim)?;
+        }
+        cluster.wait("a refusal", FAILOVER_MAX, |cluster| {
+            let reply = cluster.call(survivor, "words", "key", "", b"")?;
+            ensure!(matches!(reply.status, 503 | 504), "{}: {}", reply.status, reply.text());
+            Ok(())
+        })?;
+        cluster.wait("the survivor to say that it is not ready", FAILOVER_MAX, |cluster| {
+            let ready = cluster.request(survivor, "GET", "/readyz").send()?;
+            ensure!(ready.status == 503, "it says that it is ready");
+            Ok(())
+        })?;
+        for victim in (0..3).filter(|index| *index != survivor) {
+            cluster.restart(victim)?;
+        }
+        cluster.wait_until_served(FAILOVER_MAX)?;
+        call_all_keys(cluster, &mut EpochChecker::default())
+    });
+}
+
+/// Kills a node while counters are written and read through the others. No call may fail, be lost or count
+/// twice.
+fn kill_under_load(cluster: &mut Cluster, victim: usize) -> Result<()> {
+    cluster.deploy("counter", "counter", &[])?;
+    let id = cluster.id_of(victim)?;
+    let nodes = (0..3).filter(|index| *index != victim).map(|index| cluster.url(index, "")).collect();
+    let load = CounterLoad::new("counter", nodes, 4, "late");
+    let more = || load.wait_for_calls(50, FAILOVER_MAX);
+    let ((), tally) = load.run_during(|| {
+        more()?;
+        cluster.kill(victim)?;
+        wait_for_failover(cluster, &id)?;
+        more()?;
+        cluster.restart(victim)?;
+        cluster.wait_for_members(3, FAILOVER_MAX)?;
+        cluster.wait_until_settled(FAILOVER_MAX)?;
+        more()
+    })?;
+    tally.verify()
+}
+
+#[test]
+fn owner_crash_keeps_calls_exactly_once() {
+    check(ClusterOptions::new(3), |cluster| {
+        let victim = follower(cluster)?;
+        kill_under_load(cluster, victim)
+    });
+}
+
+#[test]
+fn leader_crash_keeps_calls_exactly_once() {
+    check(ClusterOptions::new(3), |cluster| {
+        let victim = cluster.leader()?;
+        kill_under_load(cluster, victim)
+    });
+}
+
+#[test]
+fn acknowledged_writes_survive_full_crash() {
+    check(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        for key in 0..KEYS {
+            let written = cluster.call(key % 3, "counter", &format!("k{key}"), "add", b"7")?.ensure_ok()?;
+            ensure!(written.text() == "7", "{}", written.text());
+        }
+        (0..3).try_for_each(|index| cluster.kill(index))?;
+        (0..3).try_for_each(|index| cluster.restart(index))?;
+        cluster.wait_until_served(FAILOVER_MAX)?;
+        for key in 0..KEYS {
+            let read = cluster.call((key + 1) % 3, "counter", &format!("k{key}"), "get", b"")?.ensure_ok()?;
+            ensure!(read.text() == "7", "k{key}: {}", read.text());
+        }
+        Ok(())
+    });
+}

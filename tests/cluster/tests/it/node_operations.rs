@@ -1,0 +1,114 @@
+//! Operator actions on nodes and shards under load fail no call, and no key sees an older version.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+
+use crate::paced_load::{CALLS_BETWEEN, WORKLOAD, run_timed, under_load};
+
+/// Timeout for shards to move on a loaded machine.
+const MOVE_MAX: Duration = Duration::from_secs(120);
+
+fn json(cluster: &Cluster, args: &[&str]) -> Result<Value> {
+    Ok(serde_json::from_str(&cluster.cli(&[args, &["--json"]].concat())?)?)
+}
+
+/// Returns the current owner of each shard.
+fn owners(cluster: &Cluster) -> Result<Vec<Option<String>>> {
+    Ok(cluster.shards(cluster.first_running()?)?.into_iter().map(|shard| shard.owner).collect())
+}
+
+/// Executes the leader's plan and waits for it to finish. Returns the number of moves.
+fn rebalance(cluster: &Cluster) -> Result<usize> {
+    let plan = json(cluster, &["plan"])?;
+    let moves = plan["moves"].as_array().context("no moves")?.clone();
+    let id = plan["plan"].as_str().context("no plan")?;
+    run_timed(cluster, &["rebalance", "now", "--plan", id])?;
+    cluster.wait("the plan to be carried out", MOVE_MAX, |cluster| {
+        let owners = owners(cluster)?;
+        for planned in &moves {
+            let shard = planned["shard"].as_u64().context("no shard")? as usize;
+            ensure!(
+                owners[shard].as_deref() == planned["to"].as_str(),
+                "shard {shard} is at {:?}",
+                owners[shard]
+            );
+        }
+        Ok(())
+    })?;
+    Ok(moves.len())
+}
+
+#[test]
+fn membership_changes_fail_no_calls() {
+    let options = ClusterOptions::new(3).map(|options| ClusterOptions { replicas: 2, ..options });
+    check(options, |cluster| {
+        cluster.deploy("counter", WORKLOAD, &["--config", "word=one"])?;
+        let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
+        let (moved, seen) = under_load(&nodes, |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            let last = cluster.id_of(2)?;
+            run_timed(cluster, &["node", "drain", &last])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            ensure!(!owners(cluster)?.contains(&Some(last.clone())), "the drained node owns shards");
+            cluster.deploy("counter", WORKLOAD, &["--config", "word=two"])?;
+
+            // Pause automatic rebalancing, so that only the plan moves shards. The re-added node owns
+            // nothing, so the plan has moves under any load.
+            run_timed(cluster, &["rebalance", "pause"])?;
+            run_timed(cluster, &["node", "add", &last])?;
+            let moved = rebalance(cluster)?;
+            ensure!(owners(cluster)?.contains(&Some(last)), "who was drained has nothing back");
+            run_timed(cluster, &["rebalance", "resume"])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+
+            run_timed(cluster, &["weigher", "set", "--built-in", "by-load"])?;
+            let fourth = cluster.join()?;
+            cluster.wait_for_members(4, MOVE_MAX)?;
+            cluster.wait_until_settled(MOVE_MAX)?;
+            let fourth = cluster.id_of(fourth)?;
+            // The node gets shards once it has compiled the deployed components.
+            cluster.wait("who has joined to own shards", MOVE_MAX, |cluster| {
+                ensure!(owners(cluster)?.contains(&Some(fourth.clone())), "it owns nothing");
+                Ok(())
+            })?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+
+            run_timed(cluster, &["node", "drain", &fourth])?;
+            run_timed(cluster, &["node", "remove", &fourth])?;
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            Ok(moved)
+        })?;
+        println!("{moved} shards moved by the plan; {}", seen.format_pauses());
+        ensure!(moved > 0, "the plan had no moves");
+        seen.check_all_answered()?;
+        seen.check_versions(&[])
+    });
+}
+
+#[test]
+fn any_unique_identifier_selects_node() {
+    check(ClusterOptions::new(2), |cluster| {
+        let flags = cluster.join_flags(&cluster.create_token()?)?;
+        let third = cluster.add(&[flags, ["--name", "third"].map(str::to_owned).into()].concat())?;
+        cluster.wait_for_members(3, READY_MAX)?;
+        let id = cluster.id_of(third)?;
+        let address = cluster.node(third).addresses.http.to_string();
+        for (act, named) in
+            [("quarantine", "third"), ("release", &id[..8]), ("quarantine", &address), ("release", "Third")]
+        {
+            let output = cluster.cli(&["node", act, named])?;
+            ensure!(output.contains(&id), "{act} {named}: {output}");
+        }
+        ensure!(cluster.cli(&["nodes"])?.contains(" third "), "the name is not shown");
+        cluster.kill(third)?;
+        cluster.wait("the warning to name it", READY_MAX, |cluster| {
+            let output = String::from_utf8_lossy(&cluster.cli_output(&["status"])?.stdout).into_owned();
+            ensure!(output.contains(&format!("node {id} (third, {address})")), "{output}");
+            Ok(())
+        })
+    });
+}

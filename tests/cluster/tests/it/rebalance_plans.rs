@@ -1,0 +1,187 @@
+//! Rebalancing plans. The cluster makes exactly the planned moves, and no unrequested ones.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+use shardloom_api::shards::Shard;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, check};
+
+/// The time allowed for moves on a busy machine.
+const MOVED_MAX: Duration = Duration::from_secs(120);
+const SHARDS: u32 = 16;
+/// The stored data, which is large compared with the background traffic between nodes.
+const VALUES: usize = 300;
+const VALUE_BYTES: usize = 48 << 10;
+
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: SHARDS, replicas: 2, ..ClusterOptions::new(nodes)? })
+}
+
+fn cli_json(cluster: &Cluster, args: &[&str]) -> Result<Value> {
+    Ok(serde_json::from_str(&cluster.cli(&[args, &["--json"]].concat())?)?)
+}
+
+/// Runs a command that must fail, and returns its error message.
+fn expect_rejection(cluster: &Cluster, args: &[&str]) -> Result<String> {
+    match cluster.cli(args) {
+        Ok(output) => bail!("{args:?} was taken: {output}"),
+        Err(error) => Ok(error.to_string()),
+    }
+}
+
+/// Returns the bytes that a node has received from its peers.
+fn received_bytes(cluster: &Cluster, node: usize) -> Result<f64> {
+    cluster.metric(node, "shardloom_peer_received_bytes_total")
+}
+
+/// The owner and the replicas of each shard.
+type ShardPlacement = Vec<(String, BTreeSet<String>)>;
+
+fn placement(shards: &[Shard]) -> Result<ShardPlacement> {
+    let row = |shard: &Shard| {
+        let owner = shard.owner.clone().context("a shard without an owner")?;
+        Ok((owner, shard.replicas.iter().cloned().collect()))
+    };
+    shards.iter().map(row).collect()
+}
+
+fn names(list: &Value) -> Vec<String> {
+    let list = list.as_array().cloned().unwrap_or_default();
+    list.iter().filter_map(|name| name.as_str().map(str::to_owned)).collect()
+}
+
+/// Returns the placement that results from a plan.
+fn apply_plan(mut map: ShardPlacement, plan: &Value) -> Result<ShardPlacement> {
+    for shard_move in plan["moves"].as_array().context("no moves")? {
+        let shard = shard_move["shard"].as_u64().context("no shard")? as usize;
+        let (owner, replicas) = &mut map[shard];
+        ensure!(shard_move["from"] == owner.as_str(), "{shard_move} does not move it from {owner}");
+        *owner = shard_move["to"].as_str().context("no owner")?.to_owned();
+        let loses = names(&shard_move["loses"]);
+        replicas.retain(|node| !loses.contains(node));
+        replicas.extend(names(&shard_move["gains"]));
+    }
+    Ok(map)
+}
+
+#[test]
+fn moves_and_bytes_match_plan() {
+    check(options(3), |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        let value = vec![b'v'; VALUE_BYTES];
+        for key in 0..VALUES {
+            cluster.call(key % 3, "kv", &format!("key-{key}"), "put", &value)?.ensure_ok()?;
+        }
+        cluster.cli(&["rebalance", "pause"])?;
+        let status = cluster.cli(&["status"])?;
+        ensure!(status.contains("rebalance  paused"), "{status}");
+        let new_node = cluster.join()?;
+        cluster.wait_for_members(4, MOVED_MAX)?;
+        cluster.wait_until_settled(MOVED_MAX)?;
+        let new_id = cluster.id_of(new_node)?;
+
+        let before = placement(&cluster.shards(0)?)?;
+        ensure!(before.iter().all(|(_, held)| !held.contains(&new_id)), "something has moved: {before:?}");
+        let hypothetical = cli_json(cluster, &["plan", "--with-nodes", "1"])?;
+        let id = hypothetical["plan"].as_str().context("no id")?;
+        let output = expect_rejection(cluster, &["rebalance", "now", "--plan", id])?;
+        ensure!(output.contains("assumes nodes that have not joined"), "{output}");
+        let output = expect_rejection(cluster, &["rebalance", "now", "--plan", "00000000000000aa"])?;
+        ensure!(output.contains("plan 00000000000000aa not found"), "{output}");
+
+        let plan_text = cluster.cli(&["plan"])?;
+        ensure!(
+            plan_text.contains("has no shards yet") && plan_text.contains("rebalance now --plan"),
+            "{plan_text}"
+        );
+        // A node owns no shards while it compiles the deployed workloads. Until then, a plan gives it only
+        // replicas.
+        let plan = cluster.wait("a plan that lets the newcomer own shards", MOVED_MAX, |cluster| {
+            let plan = cli_json(cluster, &["plan"])?;
+            let moves = plan["moves"].as_array().context("no moves")?;
+            ensure!(moves.iter().any(|shard_move| shard_move["to"] == new_id.as_str()), "{plan}");
+            Ok(plan)
+        })?;
+        ensure!(plan["levelling"] == "paused" && plan["unknown_sizes"] == 0, "{plan}");
+        let gains: Vec<String> = plan["moves"]
+            .as_array()
+            .context("no moves")?
+            .iter()
+            .flat_map(|shard_move| names(&shard_move["gains"]))
+            .collect();
+        ensure!(!gains.is_empty() && gains.iter().all(|node| *node == new_id), "{plan}");
+        let copied = plan["copy_bytes"].as_f64().context("no bytes")?;
+        ensure!(copied >= (VALUES * VALUE_BYTES / 4) as f64, "{copied} bytes are to be copied");
+
+        let initial_bytes = received_bytes(cluster, new_node)?;
+        let id = plan["plan"].as_str().context("no id")?.to_owned();
+        let output = cluster.cli(&["rebalance", "now", "--plan", &id])?;
+        ensure!(output.contains("to see progress"), "{output}");
+        let expected = apply_plan(before, &plan)?;
+        cluster.wait("what was planned", MOVED_MAX, |cluster| {
+            let now = placement(&cluster.shards(0)?)?;
+            ensure!(now == expected, "{now:?}");
+            Ok(())
+        })?;
+        let actual = received_bytes(cluster, new_node)? - initial_bytes;
+        println!("planned {copied} bytes, the newcomer received {actual}");
+        // On a busy machine, requests that are not answered within 200 ms are sent again.
+        ensure!((0.8..2.0).contains(&(actual / copied)), "planned {copied} bytes, received {actual}");
+        cluster.wait_until_settled(MOVED_MAX)?;
+        ensure!(placement(&cluster.shards(0)?)? == expected, "something else has moved");
+        let rest = cli_json(cluster, &["plan"])?;
+        ensure!(rest["moves"].as_array().is_some_and(Vec::is_empty), "there is more: {rest}");
+
+        let output = expect_rejection(cluster, &["rebalance", "now", "--plan", &id])?;
+        ensure!(output.contains("has changed since plan") && output.contains("shardloom plan"), "{output}");
+        let output = cluster.cli(&["rebalance", "now"])?;
+        ensure!(output.contains("no shards need to move") || output.contains("to see progress"), "{output}");
+        Ok(())
+    });
+}
+
+#[test]
+fn failover_and_drain_work_while_paused() {
+    let options = options(4).map(|options| ClusterOptions { replicas: 3, ..options });
+    check(options, |cluster| {
+        cluster.cli(&["rebalance", "pause"])?;
+        let owns = |cluster: &Cluster, id: &str| -> Result<usize> {
+            let shards = cluster.shards(cluster.first_running()?)?;
+            Ok(shards.iter().filter(|shard| shard.owner.as_deref() == Some(id)).count())
+        };
+        let victim = (cluster.leader()? + 1) % 4;
+        let id = cluster.id_of(victim)?;
+        ensure!(owns(cluster, &id)? > 0, "it owns nothing to begin with");
+        cluster.kill(victim)?;
+        cluster.wait("others to own its shards", MOVED_MAX, |cluster| {
+            ensure!(owns(cluster, &id)? == 0, "it still owns some");
+            Ok(())
+        })?;
+        cluster.restart(victim)?;
+        cluster.wait_for_members(4, MOVED_MAX)?;
+        cluster.wait_until_settled(MOVED_MAX)?;
+        ensure!(owns(cluster, &id)? == 0, "it got shards although levelling is paused");
+        // A restarted node counts as compiling for a few seconds, and plans give it no shards.
+        cluster.wait("a plan that levels", MOVED_MAX, |cluster| {
+            let plan = cli_json(cluster, &["plan"])?;
+            let why = &plan["moves"][0]["reason"];
+            ensure!(why == "levels-owners" || why == "levels-replicas", "{plan}");
+            Ok(())
+        })?;
+
+        let drained = cluster.id_of((victim + 1) % 4)?;
+        cluster.cli(&["node", "drain", &drained, "--wait", "120"])?;
+        let held = cluster.shards(cluster.first_running()?)?;
+        ensure!(held.iter().all(|shard| !shard.replicas.contains(&drained)), "it holds some: {held:?}");
+
+        cluster.cli(&["rebalance", "resume"])?;
+        cluster.wait("the one that came back to own its share", MOVED_MAX, |cluster| {
+            let owned = owns(cluster, &id)?;
+            ensure!(owned >= SHARDS as usize / 3 - 1, "it owns {owned}");
+            Ok(())
+        })
+    });
+}

@@ -1,0 +1,227 @@
+//! Repair of shards that have permanently lost too many replicas, after an operator accepts the data loss.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use shardloom_api::nodes::NodeRole;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, check};
+
+/// The time allowed for recovery on a busy machine.
+const HEAL_MAX: Duration = Duration::from_secs(60);
+/// Enough keys to reach every shard.
+const KEYS: usize = 80;
+
+fn options(replicas: u32) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 24, replicas, ..ClusterOptions::new(5)? })
+}
+
+/// Returns two nodes other than the leader.
+fn victims(cluster: &Cluster) -> Result<[usize; 2]> {
+    let leader = cluster.leader()?;
+    let mut others = (0..5).filter(|node| *node != leader);
+    let two = [others.next(), others.next()];
+    Ok([two[0].context("all nodes lead")?, two[1].context("all nodes lead")?])
+}
+
+/// Returns two nodes other than the leader that hold all replicas of some shard.
+fn holders(cluster: &Cluster) -> Result<[usize; 2]> {
+    let leader = cluster.id_of(cluster.leader()?)?;
+    let shards = cluster.shards(cluster.first_running()?)?;
+    let apart = shards.into_iter().find(|shard| !shard.replicas.contains(&leader));
+    let replicas = apart.context("the leader holds every shard")?.replicas;
+    ensure!(replicas.len() == 2, "{replicas:?}");
+    Ok([cluster.index_of(&replicas[0])?, cluster.index_of(&replicas[1])?])
+}
+
+fn call_counter(cluster: &Cluster, node: usize, method: &str, key: usize) -> Result<(u32, String)> {
+    cluster.wait("an answer", HEAL_MAX, |cluster| {
+        let reply = cluster.call(node, "counter", &format!("k{key}"), method, b"1")?.ensure_ok()?;
+        Ok((reply.owner_stamp().context("no stamp")?.shard, reply.text()))
+    })
+}
+
+/// Returns the shards that have fewer than `needed` replicas outside the `lost` nodes.
+fn under_replicated(cluster: &Cluster, lost: &[String], needed: usize) -> Result<BTreeSet<u64>> {
+    let left = |replicas: &[String]| replicas.iter().filter(|node| !lost.contains(node)).count();
+    let shards = cluster.shards(cluster.first_running()?)?;
+    Ok(shards
+        .iter()
+        .filter(|shard| left(&shard.replicas) < needed)
+        .map(|shard| u64::from(shard.shard))
+        .collect())
+}
+
+fn shard_numbers(rows: &Value) -> BTreeSet<u64> {
+    rows.as_array().into_iter().flatten().filter_map(|row| row["shard"].as_u64()).collect()
+}
+
+/// Waits until `repair shards` lists the `expected` shards, and returns its rows.
+fn wait_for_damage(cluster: &Cluster, expected: &BTreeSet<u64>) -> Result<Value> {
+    cluster.wait("the damage to be listed", HEAL_MAX, |cluster| {
+        let rows: Value = serde_json::from_str(&cluster.cli(&["repair", "shards", "--json"])?)?;
+        ensure!(shard_numbers(&rows) == *expected, "{rows}, and {expected:?} were expected");
+        Ok(rows)
+    })
+}
+
+fn expect_rejection(cluster: &Cluster, args: &[&str], why: &str) -> Result<()> {
+    let output = cluster.cli_output(args)?;
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(!output.status.success() && text.contains(why), "{args:?} was not refused with {why:?}: {text}");
+    Ok(())
+}
+
+#[test]
+fn shard_recovers_from_last_replica() {
+    check(options(3), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        for key in 0..KEYS {
+            call_counter(cluster, key % 5, "add", key)?;
+        }
+        cluster.wait_until_settled(HEAL_MAX)?;
+        let [returning, lost] = victims(cluster)?;
+        let ids = [cluster.id_of(returning)?, cluster.id_of(lost)?];
+        let expected = under_replicated(cluster, &ids, 2)?;
+        ensure!(!expected.is_empty() && expected.len() < 24, "{expected:?} lose their quorum");
+        cluster.kill(returning)?;
+        cluster.kill(lost)?;
+        std::fs::remove_dir_all(cluster.node(lost).data_directory())?;
+
+        let rows = wait_for_damage(cluster, &expected)?;
+        let one_each = rows
+            .as_array()
+            .into_iter()
+            .flatten()
+            .all(|row| row["survivors"].as_array().is_some_and(|left| left.len() == 1));
+        ensure!(one_each, "{rows}");
+        let advice = cluster.cli(&["repair", "shards"])?;
+        let down = advice.find("Start them first").context("nothing is said of nodes that are down")?;
+        ensure!(advice.find("--accept-data-loss").is_some_and(|loss| down < loss), "{advice}");
+        ensure!(ids.iter().all(|id| advice.contains(id.as_str())), "{ids:?}: {advice}");
+        expect_rejection(cluster, &["repair", "shards", "--accept-data-loss"], "no shards selected")?;
+        let healthy = (0..24).find(|shard| !expected.contains(shard)).context("all are damaged")?.to_string();
+        let args = ["repair", "shards", "--shard", &healthy, "--accept-data-loss"];
+        expect_rejection(cluster, &args, "will recover automatically")?;
+        wait_for_damage(cluster, &expected)?;
+
+        let text = cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
+        ensure!(text.contains("from the remaining replicas"), "{text}");
+        cluster.wait_until_served(HEAL_MAX)?;
+        let survivors: Vec<usize> = cluster.running().map(|node| node.index).collect();
+        // No writes were in flight when the nodes died, so each shard's third replica had all the data.
+        for key in 0..KEYS {
+            let (shard, total) = call_counter(cluster, survivors[key % 3], "add", key)?;
+            ensure!(total == "2", "k{key} on shard {shard} has {total}");
+        }
+        wait_for_damage(cluster, &BTreeSet::new())?;
+
+        // One of the two nodes comes back after all. Its data is from an old epoch.
+        cluster.restart(returning)?;
+        cluster.wait_for_members(4, HEAL_MAX)?;
+        cluster.wait_until_settled(HEAL_MAX)?;
+        for key in 0..KEYS {
+            let (shard, total) = call_counter(cluster, returning, "get", key)?;
+            ensure!(total == "2", "k{key} on shard {shard} has {total}");
+        }
+        let short = under_replicated(cluster, &ids[1..], 2)?;
+        ensure!(short.is_empty(), "{short:?} rest on too few disks still");
+        Ok(())
+    });
+}
+
+#[test]
+fn recreating_lost_shard_requires_consent() {
+    check(options(2), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        for key in 0..KEYS {
+            call_counter(cluster, key % 5, "add", key)?;
+        }
+        cluster.wait_until_settled(HEAL_MAX)?;
+        let gone = holders(cluster)?;
+        let ids = [cluster.id_of(gone[0])?, cluster.id_of(gone[1])?];
+        let expected = under_replicated(cluster, &ids, 1)?;
+        ensure!(!expected.is_empty(), "every shard has a replica left");
+        // Shards with one of two replicas left recover automatically once the other is considered lost.
+        cluster.cli(&["settings", "set", "replica_grace=3s"])?;
+        for node in gone {
+            cluster.kill(node)?;
+            std::fs::remove_dir_all(cluster.node(node).data_directory())?;
+        }
+        let rows = wait_for_damage(cluster, &expected)?;
+        ensure!(rows[0]["may_be_lost"].as_str().is_some_and(|text| text.contains("everything")), "{rows}");
+        let args = ["repair", "shards", "--unavailable", "--accept-data-loss"];
+        expect_rejection(cluster, &args, "--accept-empty")?;
+        let said = cluster.cli(&[&args[..], &["--accept-empty"]].concat())?;
+        ensure!(said.contains(&format!("Recreated {} shard(s) with no data", expected.len())), "{said}");
+        cluster.wait_until_served(HEAL_MAX)?;
+        let survivor = cluster.first_running()?;
+        for key in 0..KEYS {
+            let (shard, total) = call_counter(cluster, survivor, "add", key)?;
+            let expected_total = if expected.contains(&u64::from(shard)) { "1" } else { "2" };
+            ensure!(total == expected_total, "k{key} on shard {shard} has {total}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn raft_group_recovers_from_lost_majority() {
+    check(options(5).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
+        cluster.deploy("counter", "counter", &[])?;
+        for key in 0..KEYS {
+            call_counter(cluster, key % 5, "add", key)?;
+        }
+        cluster.wait_until_settled(HEAL_MAX)?;
+        let lost = [2, 3, 4].map(|node| cluster.id_of(node));
+        let epoch = cluster.status(0)?.epoch;
+        (0..5).try_for_each(|node| cluster.kill(node))?;
+        for node in 2..5 {
+            std::fs::remove_dir_all(cluster.node(node).data_directory())?;
+        }
+        let log_end = |node: usize, args: &[&str]| {
+            let data = cluster.node(node).data_directory().display().to_string();
+            let args = [&["repair", "control", "--json", "--data", &data], args].concat();
+            let reply: Value = serde_json::from_str(&cluster.cli(&args)?)?;
+            let part = |name: &str| reply[name].as_u64().with_context(|| reply.to_string());
+            Ok::<_, anyhow::Error>((part("last_term")?, part("last_index")?))
+        };
+        let (first, second) = if log_end(0, &[])? >= log_end(1, &[])? { (0, 1) } else { (1, 0) };
+        log_end(first, &["--accept-data-loss"])?;
+
+        cluster.restart(first)?;
+        cluster.wait("the node to run", HEAL_MAX, |cluster| {
+            cluster.request(first, "GET", "/healthz").send()?.ensure_ok()
+        })?;
+        let running = cluster.cli_output(&[
+            "repair",
+            "control",
+            "--data",
+            &cluster.node(first).data_directory().display().to_string(),
+            "--accept-data-loss",
+        ])?;
+        ensure!(!running.status.success(), "a node whose process runs was repaired");
+        cluster.restart(second)?;
+        cluster.wait_for_members(2, HEAL_MAX)?;
+        wait_for_damage(cluster, &(0..16).collect())?;
+        cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
+        cluster.wait_until_served(HEAL_MAX)?;
+        ensure!(cluster.status(first)?.epoch > epoch, "the epochs went back");
+        for key in 0..KEYS {
+            let (shard, total) = call_counter(cluster, key % 2, "add", key)?;
+            ensure!(total == "2", "k{key} on shard {shard} has {total}");
+        }
+        for id in lost {
+            cluster.cli(&["node", "remove", &id?, "--force"])?;
+        }
+        cluster.join()?;
+        cluster.wait_for_members(3, HEAL_MAX)?;
+        cluster.wait_until_settled(HEAL_MAX)?;
+        let voters =
+            cluster.status(first)?.nodes.iter().filter(|node| node.role != NodeRole::Learner).count();
+        ensure!(voters == 3, "{voters} of three nodes vote");
+        Ok(())
+    });
+}

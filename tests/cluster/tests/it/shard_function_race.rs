@@ -1,0 +1,73 @@
+//! A deploy that changes the shard function races with the workload's first write.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use serde_json::{Value, json};
+use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
+use shardloom_harness::{ClusterOptions, artefacts};
+
+use crate::upgrades::wait_for_newest_level;
+
+/// Number of workloads to deploy, one after another. `SHARDLOOM_ROUNDS` overrides it.
+const ROUNDS: u32 = 40;
+/// Number of evenly spaced points during a deploy at which the first call is sent, in rotation.
+const DELAY_STEPS: u32 = 20;
+
+fn deploy(cluster: &Cluster, node: usize, name: &str, manifest: &Value) -> Result<u16> {
+    let deploy = cluster.admin(node, "PUT", &format!("/v1/workloads/{name}")).json(manifest);
+    Ok(deploy.timeout(DEPLOY_MAX).send()?.status)
+}
+
+/// Deploys a workload, then redeploys it with a shard function while one write is sent after `delay`. Returns
+/// the status of the second deploy.
+fn round(cluster: &Cluster, name: &str, plain: &Value, placed: &Value, delay: Duration) -> Result<u16> {
+    let key = "acme:first";
+    ensure!(deploy(cluster, 0, name, plain)? == 200, "{name} is not deployed");
+    let (status, written) = thread::scope(|scope| {
+        let call = scope.spawn(|| {
+            thread::sleep(delay);
+            cluster.call(1, name, key, "add", b"5")
+        });
+        let status = deploy(cluster, 0, name, placed)?;
+        Ok::<_, anyhow::Error>((status, call.join().map_err(|_| anyhow!("the client panicked"))??))
+    })?;
+    written.ensure_ok()?;
+    for node in 0..cluster.size() {
+        let sum = cluster.call(node, name, key, "get", b"")?.ensure_ok()?.text();
+        ensure!(sum == "5", "{name}, {delay:?} later, deploy {status}: node {node} says {sum}");
+    }
+    Ok(status)
+}
+
+#[test]
+fn first_write_survives_shard_function_change() {
+    check(ClusterOptions::new(3), |cluster| {
+        wait_for_newest_level(cluster)?;
+        let function = artefacts::guest("by-tenant")?.display().to_string();
+        cluster.deploy("word-count", "timed", &["--shard-function", &function])?;
+        let workload: Value = cluster.admin(0, "GET", "/v1/workloads/timed").send()?.ensure_ok()?.json()?;
+        let plain = json!({ "component": workload["component"] });
+        let placed =
+            json!({ "component": workload["component"], "shard_function": workload["shard_function"] });
+        ensure!(placed["shard_function"].is_string(), "{workload}");
+        let rounds = std::env::var("SHARDLOOM_ROUNDS").map_or(Ok(ROUNDS), |rounds| rounds.parse())?;
+        // Measure how long such a deploy takes on this machine.
+        ensure!(deploy(cluster, 0, "measured", &plain)? == 200, "no deploy");
+        let started = Instant::now();
+        ensure!(deploy(cluster, 0, "measured", &placed)? == 200, "no deploy with a shard function");
+        let deploy_time = started.elapsed();
+        let mut statuses: BTreeMap<u16, u32> = BTreeMap::new();
+        for number in 0..rounds {
+            let delay = deploy_time * (number % DELAY_STEPS) / DELAY_STEPS;
+            let status = round(cluster, &format!("w{number}"), &plain, &placed, delay)
+                .with_context(|| format!("round {number} of deploys that take {deploy_time:?}"))?;
+            *statuses.entry(status).or_default() += 1;
+        }
+        println!("deploys by status: {statuses:?}");
+        ensure!(statuses.keys().all(|status| [200, 409].contains(status)), "{statuses:?}");
+        Ok(())
+    });
+}

@@ -1,0 +1,332 @@
+//! Rolling upgrades under load. Builds with two format levels run side by side, and the newer formats are
+//! written once all nodes can read them.
+
+mod older_formats;
+mod steady_load;
+
+use std::fs;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use serde_json::{Value, json};
+use shardloom_harness::cluster::{Cluster, EXIT_MAX, check};
+use shardloom_harness::durable_calls::DurableCallLoad;
+use shardloom_harness::{ClusterOptions, artefacts};
+
+use steady_load::under_load;
+
+/// The time allowed for a restart or a format upgrade on a busy machine.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The number of calls to wait for between two steps.
+const CALLS_BETWEEN: u64 = 200;
+/// The highest format level that the older build reads.
+const OLDER: u64 = artefacts::OLDER_LEVEL;
+/// The highest format level that this build reads.
+const NEWEST: u64 = artefacts::NEWEST_LEVEL;
+/// The exit code of a build that is too old (`EX_PROTOCOL`).
+const EXIT_NEWER_BUILD: i32 = 76;
+/// More than enough entries for every node to snapshot the control log.
+const SNAPSHOT_ENTRIES: usize = 2_200;
+/// The number of threads that write those entries.
+const WRITERS: usize = 8;
+
+/// Returns the options for a cluster of the older build.
+fn older_options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { binary: Some(artefacts::older_binary()?), ..ClusterOptions::new(nodes)? })
+}
+
+fn deploy(cluster: &Cluster, word: &str) -> Result<()> {
+    cluster.deploy("counter", "w", &["--config", &format!("word={word}")])
+}
+
+fn urls(cluster: &Cluster) -> Vec<String> {
+    (0..cluster.size()).map(|node| cluster.url(node, "")).collect()
+}
+
+/// Starts a stopped node with the newer binary, and waits until it has rejoined.
+fn start_newer(cluster: &mut Cluster, node: usize) -> Result<()> {
+    cluster.node_mut(node).binary = None;
+    restart_and_wait(cluster, node)
+}
+
+fn restart_and_wait(cluster: &mut Cluster, node: usize) -> Result<()> {
+    cluster.restart(node)?;
+    cluster.wait_for_members(cluster.size(), WAIT_MAX)?;
+    cluster.wait_until_served(WAIT_MAX)
+}
+
+/// Returns the `formats` field of the status of a node that runs the newer build.
+fn formats(cluster: &Cluster, node: usize) -> Result<Value> {
+    let status: Value = cluster.admin(node, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
+    Ok(status["formats"].clone())
+}
+
+/// Waits until `node` reports the older format level, and that the upgrade is waiting for exactly `others`.
+fn wait_for_blockers(cluster: &Cluster, node: usize, others: &[usize]) -> Result<()> {
+    let mut names: Vec<String> = others.iter().map(|other| cluster.id_of(*other)).collect::<Result<_>>()?;
+    names.sort();
+    let message = |name: &String| format!("node {name} supports formats up to level {OLDER} (0.1.0)");
+    let expected: Vec<String> = names.iter().map(message).collect();
+    cluster.wait("who is waited for", WAIT_MAX, |cluster| {
+        let formats = formats(cluster, node)?;
+        ensure!(formats["level"] == OLDER && formats["readable"] == NEWEST, "{formats}");
+        ensure!(formats["waits_for"] == serde_json::to_value(&expected)?, "{formats}, not {expected:?}");
+        Ok(())
+    })
+}
+
+/// Waits until all nodes report `level`, which is the highest that they read.
+fn wait_for_level(cluster: &Cluster, level: u64) -> Result<()> {
+    cluster.wait("the newest formats", WAIT_MAX, |cluster| {
+        for node in 0..cluster.size() {
+            let formats = formats(cluster, node)?;
+            ensure!(formats["level"] == level && formats["waits_for"] == json!([]), "{formats}");
+        }
+        Ok(())
+    })
+}
+
+/// Waits until all nodes report this build's format level.
+pub(crate) fn wait_for_newest_level(cluster: &Cluster) -> Result<()> {
+    wait_for_level(cluster, NEWEST)
+}
+
+/// Returns the nodes in descending order of ID. Among voters with equally long logs, the highest ID succeeds
+/// a leader, so either of the first two can be made the leader.
+fn nodes_by_id(cluster: &Cluster) -> Result<Vec<usize>> {
+    let ids = (0..cluster.size()).map(|node| Ok((cluster.id_of(node)?, node)));
+    let mut ids = ids.collect::<Result<Vec<(String, usize)>>>()?;
+    ids.sort();
+    Ok(ids.into_iter().rev().map(|(_, node)| node).collect())
+}
+
+/// Forces step-downs until `node` is the leader.
+fn make_leader(cluster: &Cluster, node: usize) -> Result<()> {
+    cluster.wait("another leader", WAIT_MAX, |cluster| {
+        if cluster.leader()? == node {
+            return Ok(());
+        }
+        cluster.cli(&["step-down"])?;
+        let leader = cluster.leader()?;
+        ensure!(leader == node, "node {leader} leads");
+        Ok(())
+    })
+}
+
+/// Checks that a node of the older build exits with `code` and logs `message`.
+fn expect_too_old(cluster: &mut Cluster, node: usize, code: i32, message: &str) -> Result<()> {
+    let status = cluster.node_mut(node).wait_for_exit(EXIT_MAX)?;
+    let log = cluster.node(node).log_tail();
+    ensure!(status.code() == Some(code), "it ended with {status}\n{log}");
+    ensure!(log.contains(message), "it does not say {message:?}\n{log}");
+    Ok(())
+}
+
+#[test]
+fn rolling_upgrade_fails_no_call() {
+    check(older_options(3), |cluster| {
+        wait_for_level(cluster, OLDER)?;
+        deploy(cluster, "one")?;
+        let order = nodes_by_id(cluster)?;
+        let ((), report) = under_load(&urls(cluster), |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            for (position, &node) in order.iter().enumerate() {
+                cluster.terminate(node)?;
+                progress.wait_for_calls(CALLS_BETWEEN)?;
+                start_newer(cluster, node)?;
+                progress.wait_for_calls(CALLS_BETWEEN)?;
+                if position == 2 {
+                    break;
+                }
+                wait_for_blockers(cluster, node, &order[position + 1..])?;
+                // In the first round these leaders run different builds, and in the second both run the newer
+                // one. Deploys keep working.
+                for &leader in &order[..2] {
+                    make_leader(cluster, leader)?;
+                    deploy(cluster, &format!("{node}-{leader}"))?;
+                    progress.wait_for_calls(CALLS_BETWEEN)?;
+                }
+                ensure!(formats(cluster, node)?["level"] == OLDER, "the level has risen too early");
+            }
+            wait_for_newest_level(cluster)?;
+            deploy(cluster, "last")?;
+            progress.wait_for_calls(CALLS_BETWEEN)
+        })?;
+        println!("{report:?}");
+        let table = cluster.cli(&["nodes"])?;
+        ensure!(table.matches(&format!("0.1.0/{NEWEST}")).count() == 3, "{table}");
+        ensure!(!table.contains("shardloom.formats"), "a label that nobody has given\n{table}");
+        let status = cluster.cli(&["status"])?;
+        ensure!(status.contains(&format!("formats    level {NEWEST}\n")), "{status}");
+        let events = cluster.cli(&["events", "--since", "0"])?;
+        ensure!(events.matches("formats-raised").count() == 2, "{events}");
+        let audit = cluster.cli(&["audit"])?;
+        ensure!(audit.contains(&format!("upgrade the cluster format to level {NEWEST}")), "{audit}");
+        check_downgrade_rejected(cluster)
+    });
+}
+
+/// Checks that the older build is rejected by the data directory, as a member, and as a joining node.
+fn check_downgrade_rejected(cluster: &mut Cluster) -> Result<()> {
+    let binary = artefacts::older_binary()?;
+    cluster.terminate(2)?;
+    cluster.node_mut(2).binary = Some(binary.clone());
+    cluster.restart(2)?;
+    let disk =
+        format!("this data was written by a newer build (formats level {NEWEST}): start the newer binary");
+    expect_too_old(cluster, 2, EXIT_NEWER_BUILD, &disk)?;
+    // Without the marker on disk, the cluster rejects the node.
+    let mark = cluster.node(2).data_directory().join("formats");
+    fs::remove_file(&mark).with_context(|| mark.display().to_string())?;
+    cluster.restart(2)?;
+    let rejection = format!("supports formats up to level {OLDER}, but the cluster is at level {NEWEST}");
+    expect_too_old(cluster, 2, 1, &rejection)?;
+    start_newer(cluster, 2)?;
+    cluster.binary = Some(binary);
+    let new_node = cluster.join()?;
+    expect_too_old(cluster, new_node, 1, &rejection)
+}
+
+#[test]
+fn crashes_during_upgrade_fail_no_call() {
+    check(older_options(3), |cluster| {
+        wait_for_level(cluster, OLDER)?;
+        deploy(cluster, "one")?;
+        let ((), report) = under_load(&urls(cluster), |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            for node in [1, 2, 0] {
+                cluster.kill(node)?;
+                cluster.node_mut(node).binary = None;
+                cluster.restart(node)?;
+                progress.wait_for_calls(CALLS_BETWEEN / 2)?;
+                // Kill it again, at an arbitrary point of its startup.
+                cluster.kill(node)?;
+                restart_and_wait(cluster, node)?;
+                progress.wait_for_calls(CALLS_BETWEEN)?;
+            }
+            wait_for_newest_level(cluster)?;
+            cluster.kill(1)?;
+            restart_and_wait(cluster, 1)?;
+            progress.wait_for_calls(CALLS_BETWEEN)
+        })?;
+        println!("{report:?}");
+        wait_for_newest_level(cluster)
+    });
+}
+
+#[test]
+fn mixed_builds_deliver_exactly_once() {
+    let options = || {
+        Ok(ClusterOptions {
+            binary: Some(artefacts::released_binary()?),
+            shards: 16,
+            ..ClusterOptions::new(3)?
+        })
+    };
+    check(options(), |cluster| {
+        wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
+        DurableCallLoad::deploy(cluster)?;
+        let load = DurableCallLoad { nodes: urls(cluster), clients: 2, name: "mixed".into() };
+        let released = cluster.node(0).binary.clone();
+        let ((), stats) = load.run_during(|| {
+            for (node, binary) in [(0, None), (1, None), (0, released), (2, None), (0, None)] {
+                cluster.terminate(node)?;
+                cluster.node_mut(node).binary = binary;
+                restart_and_wait(cluster, node)?;
+                cluster.wait("shards on every node", WAIT_MAX, |cluster| {
+                    let nodes = cluster.status(node)?.nodes;
+                    ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
+                    Ok(())
+                })?;
+                cluster.wait_until_settled(WAIT_MAX)?;
+            }
+            wait_for_newest_level(cluster)
+        })?;
+        println!("{stats:?}");
+        ensure!(stats.payments > 0, "nothing was paid");
+        Ok(())
+    });
+}
+
+#[test]
+fn down_node_blocks_upgrade_until_removed() {
+    check(older_options(3), |cluster| {
+        wait_for_level(cluster, OLDER)?;
+        for node in [0, 1] {
+            cluster.terminate(node)?;
+            start_newer(cluster, node)?;
+        }
+        let down = cluster.id_of(2)?;
+        cluster.terminate(2)?;
+        let unreachable = format!("node {down} is unreachable");
+        cluster.wait("the node that is down", WAIT_MAX, |cluster| {
+            let formats = formats(cluster, 0)?;
+            ensure!(formats["level"] == OLDER && formats["waits_for"] == json!([unreachable]), "{formats}");
+            Ok(())
+        })?;
+        let status = cluster.cli(&["status"])?;
+        ensure!(status.contains(&format!("level {NEWEST} requires all nodes: {unreachable}")), "{status}");
+        cluster.cli(&["node", "remove", &down, "--force"])?;
+        cluster.wait("the newest formats", WAIT_MAX, |cluster| {
+            let formats = formats(cluster, 0)?;
+            ensure!(formats["level"] == NEWEST, "{formats}");
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn builds_read_each_others_snapshots() {
+    check(older_options(3), |cluster| {
+        wait_for_level(cluster, OLDER)?;
+        deploy(cluster, "one")?;
+        write_entries(cluster, 0)?;
+        let [newer, older, other] = nodes_by_id(cluster)?[..] else { bail!("not three nodes") };
+        let ((), report) = under_load(&urls(cluster), |progress| {
+            progress.wait_for_calls(CALLS_BETWEEN)?;
+            cluster.terminate(newer)?;
+            start_newer(cluster, newer)?;
+            // First the wiped node runs the older build and the leader the newer one, and then the reverse.
+            for (leader, wiped) in [(newer, other), (older, newer)] {
+                make_leader(cluster, leader)?;
+                wipe(cluster, wiped)?;
+                progress.wait_for_calls(CALLS_BETWEEN)?;
+            }
+            for node in [older, other] {
+                cluster.terminate(node)?;
+                start_newer(cluster, node)?;
+            }
+            wait_for_newest_level(cluster)
+        })?;
+        println!("{report:?}");
+        // Also test a snapshot at the newest format level.
+        write_entries(cluster, 0)?;
+        wipe(cluster, other)?;
+        wait_for_newest_level(cluster)
+    });
+}
+
+/// Deletes a node's logs, so that it must catch up from a snapshot.
+fn wipe(cluster: &mut Cluster, node: usize) -> Result<()> {
+    cluster.terminate(node)?;
+    let wal = cluster.node(node).data_directory().join("wal");
+    fs::remove_dir_all(&wal).with_context(|| wal.display().to_string())?;
+    restart_and_wait(cluster, node)?;
+    cluster.wait_until_settled(WAIT_MAX)
+}
+
+/// Writes enough to the control log that every node takes a snapshot and truncates its log.
+fn write_entries(cluster: &Cluster, node: usize) -> Result<()> {
+    thread::scope(|scope| {
+        let write = |writer: usize| {
+            for round in 0..SNAPSHOT_ENTRIES / WRITERS {
+                let value = json!({ "cool_down": format!("{}s", 60 + (writer + round) % 2) });
+                cluster.admin(node, "PUT", "/v1/admin/settings").json(&value).send()?.ensure_ok()?;
+            }
+            Ok::<(), anyhow::Error>(())
+        };
+        let writers: Vec<_> = (0..WRITERS).map(|writer| scope.spawn(move || write(writer))).collect();
+        writers.into_iter().try_for_each(|writer| writer.join().map_err(|_| anyhow!("a writer panicked"))?)
+    })
+}

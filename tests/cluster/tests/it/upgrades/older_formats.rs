@@ -1,0 +1,65 @@
+//! A cluster's behaviour without a feature, while its format level is too low for that feature.
+
+use anyhow::{Result, ensure};
+use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::{ClusterOptions, artefacts};
+
+use super::wait_for_level;
+
+/// Runs a test on a cluster that stays at a format level.
+fn at_level(level: u64, nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<()>) {
+    let options = || {
+        Ok(ClusterOptions { binary: Some(artefacts::binary_at_level(level)?), ..ClusterOptions::new(nodes)? })
+    };
+    check(options(), |cluster| {
+        wait_for_level(cluster, level)?;
+        test(cluster)
+    });
+}
+
+#[test]
+fn old_write_limits_apply() {
+    at_level(6, 1, |cluster| {
+        cluster.deploy("scripted", "w", &[])?;
+        let script = |script: &str| cluster.call(0, "w", "a", "", script.as_bytes());
+        let rows = |count| (0..count).map(|row| format!("set-bytes row-{row} 40000\n")).collect::<String>();
+        script(&rows(25))?.ensure_ok()?;
+        for more in [rows(27), "set-bytes row 50000".to_owned()] {
+            let rejection = script(&more)?.text();
+            ensure!(rejection.contains("until all nodes are upgraded, a value"), "{rejection}");
+        }
+        let stored = script("get row-26\nget row")?.text();
+        ensure!(stored == "none\nnone\n", "{stored}");
+        Ok(())
+    });
+}
+
+#[test]
+fn queries_are_rejected() {
+    at_level(8, 1, |cluster| {
+        cluster.deploy("counter", "w", &[])?;
+        let rejection = cluster.request(0, "GET", "/v1/call/w/a?method=get").send()?;
+        ensure!(rejection.status == 409 && rejection.text().contains("level 9"), "{}", rejection.text());
+        Ok(())
+    });
+}
+
+#[test]
+fn streamed_requests_redirect_to_owner() {
+    at_level(7, 3, |cluster| {
+        cluster.deploy("web-stream", "files", &["--key-from", "header:x-key", "--stream"])?;
+        let path = "/w/files/count?a=b%20c";
+        cluster.wait("one node to answer, and the others to name it", super::WAIT_MAX, |cluster| {
+            let send = |node| cluster.request(node, "POST", path).header("x-key", "a").body("12345").send();
+            let replies = (0..3).map(send).collect::<Result<Vec<_>>>()?;
+            let (answers, others): (Vec<_>, Vec<_>) = replies.iter().partition(|reply| reply.status == 200);
+            ensure!(answers.len() == 1 && answers[0].text() == "5", "{replies:?}");
+            let owner = cluster.url(cluster.index_of(answers[0].header("shardloom-node"))?, path);
+            ensure!(
+                others.iter().all(|reply| reply.status == 307 && reply.header("location") == owner),
+                "{others:?}"
+            );
+            Ok(())
+        })
+    });
+}

@@ -1,0 +1,149 @@
+//! A steady load on counters, from clients that fail over to the next node. Each call is retried under its
+//! idempotency key until it gets a reply, so every reply is known in advance. A call that gets no reply in
+//! time fails the test.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use shardloom_harness::http::call_path;
+use shardloom_harness::{HttpClient, until};
+
+/// Each client has its own keys and one call in flight.
+const CLIENTS: usize = 4;
+/// Keys per client.
+const KEYS: usize = 24;
+/// The interval between a client's calls, which gives 200 calls per second in total.
+const CALL_INTERVAL: Duration = Duration::from_millis(20);
+/// The timeout of one attempt.
+const CALL_MAX: Duration = Duration::from_secs(10);
+/// The time allowed for a call including retries. It is longer than a lease takes to expire.
+const ANSWERED_MAX: Duration = Duration::from_secs(20);
+/// The pause after a call has failed on every node.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The timeout of [`SteadyProgress::wait_for_calls`].
+const CALLS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of calls answered so far.
+#[derive(Default)]
+pub(super) struct SteadyProgress {
+    answered: AtomicU64,
+}
+
+impl SteadyProgress {
+    /// Waits until `count` more calls are answered.
+    pub(super) fn wait_for_calls(&self, count: u64) -> Result<()> {
+        let initial = self.answered.load(Ordering::Relaxed);
+        until("calls to be answered", CALLS_TIMEOUT, || {
+            let answered = self.answered.load(Ordering::Relaxed) - initial;
+            ensure!(answered >= count, "{answered} of {count} are");
+            Ok(())
+        })
+    }
+}
+
+/// The statistics of a successful run.
+#[derive(Debug, Default)]
+pub(super) struct SteadyReport {
+    /// Answered calls.
+    pub(super) calls: u64,
+    /// Calls that had to be retried.
+    pub(super) retried: u64,
+    /// The longest duration of a call, including retries.
+    pub(super) longest: Duration,
+}
+
+/// Calls the workload `w` through `nodes` while `action` runs.
+///
+/// Fails if a call gets no reply in time, a wrong reply, or a reply from an older version than the previous
+/// one.
+pub(super) fn under_load<T>(
+    nodes: &[String],
+    action: impl FnOnce(&SteadyProgress) -> Result<T>,
+) -> Result<(T, SteadyReport)> {
+    let (done, progress) = (AtomicBool::new(false), SteadyProgress::default());
+    thread::scope(|scope| {
+        let (done, progress) = (&done, &progress);
+        let clients: Vec<_> =
+            (0..CLIENTS).map(|number| scope.spawn(move || client(number, nodes, done, progress))).collect();
+        let result = action(progress);
+        done.store(true, Ordering::Relaxed);
+        let mut report = SteadyReport::default();
+        for client in clients {
+            let SteadyReport { calls, retried, longest } =
+                client.join().map_err(|_| anyhow!("a client panicked"))??;
+            report.calls += calls;
+            report.retried += retried;
+            report.longest = report.longest.max(longest);
+        }
+        Ok((result?, report))
+    })
+}
+
+fn client(
+    number: usize,
+    nodes: &[String],
+    done: &AtomicBool,
+    progress: &SteadyProgress,
+) -> Result<SteadyReport> {
+    let http = HttpClient::with_connections(nodes.len());
+    let (mut report, mut totals, mut versions) = (SteadyReport::default(), [0_u64; KEYS], [0_u64; KEYS]);
+    for sequence in number.. {
+        if done.load(Ordering::Relaxed) {
+            break;
+        }
+        let (slot, key) = (sequence % KEYS, format!("{number}-{}", sequence % KEYS));
+        let started = Instant::now();
+        let answer = call(&http, nodes, (number, sequence), &key)?;
+        let took = started.elapsed();
+        totals[slot] += 1;
+        ensure!(answer.total == totals[slot], "{key}: {} where {} must be", answer.total, totals[slot]);
+        let before = std::mem::replace(&mut versions[slot], answer.version);
+        ensure!(answer.version >= before, "{key}: version {} after {before}", answer.version);
+        report.calls += 1;
+        report.retried += u64::from(answer.tries > 1);
+        report.longest = report.longest.max(took);
+        progress.answered.fetch_add(1, Ordering::Relaxed);
+        thread::sleep(CALL_INTERVAL.saturating_sub(took));
+    }
+    Ok(report)
+}
+
+struct CounterReply {
+    total: u64,
+    version: u64,
+    tries: usize,
+}
+
+/// Increments a counter through the first node that answers.
+fn call(
+    http: &HttpClient,
+    nodes: &[String],
+    (number, sequence): (usize, usize),
+    key: &str,
+) -> Result<CounterReply> {
+    let path = call_path("w", key, "add");
+    let idempotency = format!("{number}-{sequence}");
+    let (deadline, mut last) = (Instant::now() + ANSWERED_MAX, String::new());
+    for tries in 1.. {
+        let node = &nodes[(sequence + sequence / KEYS + tries) % nodes.len()];
+        let request = http.request("POST", format!("{node}{path}")).body("1").timeout(CALL_MAX);
+        match request.header("idempotency-key", &idempotency).send() {
+            Ok(reply) if reply.status == 200 => {
+                let version = reply.header("shardloom-workload-version").parse();
+                let version = version.with_context(|| format!("{key}: an answer without a version"))?;
+                return Ok(CounterReply { total: reply.text().parse()?, version, tries });
+            }
+            Ok(reply) => last = format!("{node}: {} {}", reply.status, reply.text()),
+            Err(error) => last = format!("{node}: {error:#}"),
+        }
+        if Instant::now() >= deadline {
+            break;
+        }
+        if tries % nodes.len() == 0 {
+            thread::sleep(PAUSE);
+        }
+    }
+    bail!("call {sequence} of client {number} was not answered within {ANSWERED_MAX:?}, at last: {last}")
+}

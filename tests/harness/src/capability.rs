@@ -1,0 +1,68 @@
+//! Probes for the system features that faults need. A test that needs a missing feature is skipped with a
+//! message.
+
+use std::io::Write;
+
+use anyhow::Result;
+
+use crate::mount::Mount;
+use crate::name_server::NameServer;
+use crate::namespaces::Namespaces;
+use crate::power;
+use crate::proxy::Proxy;
+use crate::tool::run;
+
+/// The size of the file systems used for probing.
+const PROBE_BYTES: u64 = 8 << 20;
+
+/// A system feature that only some machines have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Capability {
+    /// Network namespaces with a packet filter in each.
+    Namespaces,
+    /// A DNS server.
+    NameServer,
+    /// In-memory file systems.
+    Tmpfs,
+    /// Loop-mounted file system images.
+    Images,
+    /// nginx, HAProxy and Caddy.
+    Proxies,
+    /// h2spec, a conformance suite for HTTP/2 servers.
+    H2spec,
+    /// A C compiler, and a loader that can preload its output.
+    Compiler,
+}
+
+impl Capability {
+    /// Returns whether the machine has all of these capabilities. If not, prints the reason for skipping to
+    /// stderr.
+    pub fn all_available(required: &[Capability]) -> bool {
+        for capability in required {
+            if let Err(error) = capability.probe() {
+                // Write to the stream directly, because the test runner captures the `eprintln!` output of
+                // passing tests.
+                let _ = writeln!(std::io::stderr(), "skipped, this machine has no {capability:?}: {error:#}");
+                return false;
+            }
+        }
+        true
+    }
+
+    fn probe(self) -> Result<()> {
+        match self {
+            Capability::Namespaces => Namespaces::new()?.probe(),
+            Capability::NameServer => NameServer::probe(),
+            Capability::Tmpfs => Mount::tmpfs(tempfile::tempdir()?.path(), PROBE_BYTES).map(drop),
+            Capability::Images => {
+                let directory = tempfile::tempdir()?;
+                let (image, at) = (directory.path().join("image"), directory.path().join("at"));
+                let _mount = Mount::new_image(&image, &at, PROBE_BYTES)?;
+                power::probe(&image)
+            }
+            Capability::Proxies => Proxy::probe(),
+            Capability::H2spec => run("h2spec", &["--version"]).map(drop),
+            Capability::Compiler => run("cc", &["--version"]).map(drop),
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Runs the CLI against a cluster.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use anyhow::{Context, Result, bail};
+
+use crate::cluster::{Cluster, ClusterOptions};
+use crate::command_line::CommandLine;
+use crate::process::NodeProcess;
+use crate::{artefacts, compile_cache};
+
+impl Cluster {
+    /// Deploys a guest with the CLI, through any node.
+    pub fn deploy(&self, guest: &str, name: &str, flags: &[&str]) -> Result<()> {
+        let file = artefacts::guest(guest)?;
+        self.deploy_file(&file, name, flags).map(drop)
+    }
+
+    /// Deploys a file with the CLI, through any node, and returns the command's stdout.
+    pub fn deploy_file(&self, file: &Path, name: &str, flags: &[&str]) -> Result<String> {
+        let file = file.display().to_string();
+        let mut args = vec!["deploy", file.as_str(), "--name", name];
+        args.extend(flags);
+        self.cli(&args)
+    }
+
+    /// Runs the CLI against the cluster and returns its stdout. On a non-zero exit code, the error includes
+    /// its stderr.
+    pub fn cli(&self, args: &[&str]) -> Result<String> {
+        let output = self.cli_output(args)?;
+        if output.status.success() {
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        }
+        bail!("{args:?}: {}", String::from_utf8_lossy(&output.stderr).trim())
+    }
+
+    /// Runs the CLI against the cluster and returns its output, whatever the exit code.
+    pub fn cli_output(&self, args: &[&str]) -> Result<Output> {
+        self.cli_command(args)?.output().context("the command line")
+    }
+
+    /// Builds a CLI command for the cluster, for callers that manage the process themselves.
+    pub fn cli_command(&self, args: &[&str]) -> Result<Command> {
+        if let ["deploy", component, ..] = args {
+            let nodes: Vec<PathBuf> = self.running().map(NodeProcess::data_directory).collect();
+            compile_cache::link_cached(component, &nodes, || {
+                // If this deploy timed out on a busy machine, every node would repeat the compilation.
+                let flags = ["--set=timings.compile_ms=900000", "--set=timings.deploy_confirm_ms=900000"];
+                let flags = flags.map(str::to_owned).into();
+                let single_node = ClusterOptions::new(1).map(|defaults| ClusterOptions {
+                    shards: 1,
+                    replicas: 1,
+                    flags,
+                    ..defaults
+                });
+                drop(single_node.and_then(Cluster::start_with).map(|single_node| single_node.cli(args)));
+            });
+        }
+        let servers = self.running().map(|node| self.url(node.index, "")).collect();
+        CommandLine { servers, ..self.command_line() }.command(args)
+    }
+
+    /// Returns a CLI that is configured with all nodes, including stopped ones.
+    pub fn command_line(&self) -> CommandLine {
+        let servers = (0..self.size()).map(|node| self.url(node, "")).collect();
+        CommandLine { servers, token: self.token().to_owned(), directory: self.directory().to_owned() }
+    }
+}

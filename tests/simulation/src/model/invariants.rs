@@ -1,0 +1,81 @@
+//! Client observations, and the invariants that must hold in every state.
+
+use shardloom_sharding::ids::{Epoch, Position};
+use shardloom_sharding::protocol::rules::{Rule, Rules};
+
+use super::disk::CompactEntry;
+use super::message::NodeNumber;
+use super::state::ModelState;
+use super::system::Model;
+
+/// Acknowledges, or reads, every write that the owner considers committed.
+pub(super) fn acknowledge(state: &mut ModelState, id: NodeNumber, epoch: Epoch) {
+    let epoch = epoch.0 as u8;
+    let node = state.node(id);
+    let commit = node.core.owner().map_or(Position(0), |owner| owner.commit());
+    let cells = &node.disk.newest.cells;
+    let seen: Vec<CompactEntry> = cells.iter().take(commit.0 as usize).copied().collect();
+    let observations = &mut state.observations;
+    let mut has_new_ack = false;
+    for (index, cell) in seen.iter().enumerate().filter(|(_, cell)| cell.value > 0) {
+        let fact = &mut observations.acked_at[usize::from(cell.value) - 1];
+        if fact.0 == 0 {
+            *fact = (index as u8 + 1, epoch);
+            has_new_ack = true;
+        }
+    }
+    if has_new_ack {
+        let by = observations.acked_by.iter().find(|(of, _)| *of == epoch).map(|(_, by)| *by);
+        observations.out_of_order |= epoch < observations.newest_epoch || by.is_some_and(|by| by != id);
+        observations.newest_epoch = observations.newest_epoch.max(epoch);
+        if by.is_none() {
+            observations.acked_by.push((epoch, id));
+        }
+    }
+}
+
+impl Model {
+    /// Returns the invariant that a state violates, if any.
+    pub(super) fn find_violation(&self, state: &ModelState) -> Option<String> {
+        let observations = &state.observations;
+        if observations.out_of_order {
+            return Some(
+                "(b) an acknowledgement under an older epoch after one under a newer, or by two nodes".into(),
+            );
+        }
+        for (a, (at, _)) in observations.acked_at.iter().enumerate().filter(|(_, (at, _))| *at > 0) {
+            if observations.acked_at[a + 1..].iter().any(|(other, _)| other == at) {
+                return Some(format!("(a) two writes acknowledged at {at}"));
+            }
+        }
+        for id in self.active.iter().copied() {
+            let node = state.node(id);
+            for other in self.active.iter().map(|id| state.node(*id)) {
+                if node.state.iter().zip(&other.state).any(|(a, b)| a != b) {
+                    return Some(format!("(a) node {id} has applied what another has not"));
+                }
+            }
+            if !node.disk.newest.cells.starts_with(&node.state) {
+                return Some(format!("(a) the log of node {id} lacks what it has applied"));
+            }
+            let Some(epoch) = node.core.serving(self.rules) else { continue };
+            let may_read = !node.lease_expired || !self.rules.holds(Rule::ReplyWithLease);
+            for (write, (at, since)) in
+                observations.acked_at.iter().enumerate().filter(|(_, (at, _))| *at > 0)
+            {
+                let cell = node.disk.newest.cells.get(usize::from(*at) - 1);
+                let has = cell.is_some_and(|cell| usize::from(cell.value) == write + 1);
+                if !has && u64::from(*since) <= epoch.0 {
+                    return Some(format!("(a) node {id} serves under {epoch} without write {}", write + 1));
+                }
+                if !has && may_read {
+                    return Some(format!(
+                        "(c) node {id} may answer a read under {epoch} without write {}",
+                        write + 1
+                    ));
+                }
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,55 @@
+//! Checks that each top-level module of `runtime/node` has a row in the table in `lib.rs`, and uses only the
+//! modules below it.
+
+use crate::{Tree, cycles};
+
+const SOURCE: &str = "runtime/node/src/";
+
+/// Reports modules that are missing from the table, and imports of modules higher up in it.
+pub fn misplaced(tree: &Tree) -> Vec<String> {
+    let root = tree.text(&format!("{SOURCE}lib.rs")).unwrap_or_default();
+    let table: Vec<&str> =
+        root.lines().filter_map(|line| line.strip_prefix("//! | [`")?.split('`').next()).collect();
+    let row_index = |module: &str| table.iter().position(|listed| *listed == module);
+    let modules = root
+        .lines()
+        .filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';'));
+    let unlisted = modules.filter(|module| row_index(module).is_none());
+    let mut violation: Vec<String> =
+        unlisted.map(|module| format!("{SOURCE}lib.rs: the table lacks {module}")).collect();
+    for (module, used) in cycles::top_level(tree, SOURCE) {
+        let is_above = |other: &&String| row_index(other).is_some_and(|at| Some(at) < row_index(&module));
+        violation.extend(
+            used.iter()
+                .filter(is_above)
+                .map(|other| format!("{SOURCE}{module} uses {other}, which is above it")),
+        );
+    }
+    violation
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOT: &str = "//! | [`front`] | HTTP |\n//! | [`calls`] | calls |\npub mod calls;\npub mod front;";
+
+    fn check(root: &str, front: &str, calls: &str) -> Vec<String> {
+        let [lib, front_path, calls_path] =
+            ["lib.rs", "ingress/mod.rs", "calls.rs"].map(|file| format!("{SOURCE}{file}"));
+        misplaced(&Tree::from_files(&[(&lib, root), (&front_path, front), (&calls_path, calls)]))
+    }
+
+    #[test]
+    fn detects_acyclic_upward_import() {
+        assert!(check(ROOT, "use crate::calls::Router;", "").is_empty());
+        let found = check(ROOT, "", "use crate::front::Table;");
+        assert_eq!(found, ["runtime/node/src/calls uses front, which is above it"]);
+    }
+
+    #[test]
+    fn detects_unlisted_module() {
+        let found = check(&format!("{ROOT}\nmod rest;"), "", "");
+        assert_eq!(found, ["runtime/node/src/lib.rs: the table lacks rest"]);
+    }
+}

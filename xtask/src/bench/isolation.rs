@@ -1,0 +1,165 @@
+//! `cargo xtask bench neighbours`: how each kind of guest misbehaviour affects the latency of other calls.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use clap::Args;
+use serde_json::{Value, json};
+use shardloom_api::nodes::NodeState;
+use shardloom_harness::cluster::Cluster;
+use shardloom_harness::http::HttpClient;
+use shardloom_harness::http::call_path;
+
+use super::samples::Samples;
+use super::{WORKLOAD, start_cluster};
+
+/// The guest that misbehaves in a different way for each method.
+const FAULTY: &str = "faulty";
+const METHODS: [&str; 17] = [
+    "ok",
+    "invalid",
+    "not-found",
+    "conflict",
+    "failed",
+    "slow",
+    "trap",
+    "panic",
+    "loop",
+    "alloc",
+    "alloc-and-cope",
+    "recurse",
+    "big-reply",
+    "many-headers",
+    "big-headers",
+    "big-failure",
+    "log-flood",
+];
+/// The number of well-behaved callers, each with its own key.
+pub(super) const NEIGHBOURS: usize = 16;
+/// The interval between each neighbour's calls.
+const CALL_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of callers of the faulty method, each with one call in flight.
+const CALLERS: usize = 2;
+
+/// Measure a neighbour's latency beside each method of the guest that misbehaves.
+#[derive(Args)]
+pub(crate) struct IsolationBench {
+    /// How many seconds each method is called.
+    #[arg(long, default_value_t = 5)]
+    seconds: u64,
+    /// Print one JSON value.
+    #[arg(long)]
+    json: bool,
+}
+
+struct IsolationStats {
+    method: &'static str,
+    faults: u64,
+    latencies: Samples,
+}
+
+impl IsolationBench {
+    pub(crate) fn run(self) -> Result<()> {
+        let cluster = start_cluster(1024)?;
+        cluster.deploy(FAULTY, FAULTY, &[])?;
+        let quiet = self.measure(&cluster, "(quiet)")?;
+        let base = quiet.latencies.quantile(0.99);
+        let mut outcomes = vec![quiet];
+        for method in METHODS {
+            outcomes.push(self.measure(&cluster, method)?);
+            eprintln!("{method} done");
+        }
+        if self.json {
+            let values: Vec<Value> = outcomes.iter().map(IsolationStats::to_json).collect();
+            println!("{}", serde_json::to_string_pretty(&values)?);
+        } else {
+            outcomes.iter().for_each(|outcome| println!("{}", outcome.format_line(base)));
+        }
+        let live = cluster.status(0)?.nodes.iter().filter(|node| node.state == NodeState::Live).count();
+        ensure!(live == cluster.size(), "{live} nodes live");
+        Ok(())
+    }
+
+    /// Measures the neighbours' latency while `method` is called. An unknown method measures the baseline.
+    fn measure(&self, cluster: &Cluster, method: &'static str) -> Result<IsolationStats> {
+        let (done, faults) = (AtomicBool::new(false), AtomicU64::new(0));
+        let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+        let mut latencies = Samples::default();
+        let results: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
+            let neighbours: Vec<_> = (0..NEIGHBOURS)
+                .map(|number| {
+                    let (nodes, done) = (&nodes, &done);
+                    scope.spawn(move || run_neighbour(nodes, (WORKLOAD, "get"), number, done))
+                })
+                .collect();
+            for caller in 0..if METHODS.contains(&method) { CALLERS } else { 0 } {
+                let (nodes, done, faults) = (&nodes, &done, &faults);
+                scope.spawn(move || misbehave(nodes, method, caller, done, faults));
+            }
+            thread::sleep(Duration::from_secs(self.seconds));
+            done.store(true, Ordering::Relaxed);
+            neighbours
+                .into_iter()
+                .map(|handle| handle.join().map_err(|_| anyhow!("a caller panicked"))?)
+                .collect()
+        });
+        results?.into_iter().flatten().for_each(|latency| latencies.add(latency));
+        Ok(IsolationStats { method, faults: faults.into_inner(), latencies })
+    }
+}
+
+/// Calls one key of a well-behaved guest and returns the latencies. Every call must succeed.
+pub(super) fn run_neighbour(
+    nodes: &[String],
+    (workload, method): (&str, &str),
+    number: usize,
+    done: &AtomicBool,
+) -> Result<Vec<Duration>> {
+    let http = HttpClient::with_connections(1);
+    let path = call_path(workload, &format!("neighbour-{number}"), method);
+    let (mut latencies, mut due, mut sequence) = (Vec::new(), Instant::now(), number);
+    while !done.load(Ordering::Relaxed) {
+        thread::sleep(due.saturating_duration_since(Instant::now()));
+        due = (due + CALL_INTERVAL).max(Instant::now());
+        sequence += 1;
+        let started = Instant::now();
+        http.request("POST", format!("{}{path}", nodes[sequence % nodes.len()])).send()?.ensure_ok()?;
+        latencies.push(started.elapsed());
+    }
+    Ok(latencies)
+}
+
+/// Calls the faulty method in a loop, on many shards.
+fn misbehave(nodes: &[String], method: &str, caller: usize, done: &AtomicBool, faults: &AtomicU64) {
+    let http = HttpClient::with_connections(1);
+    let mut sequence = caller;
+    while !done.load(Ordering::Relaxed) {
+        sequence += 1;
+        let path = call_path(FAULTY, &format!("faulty-{caller}-{sequence}"), method);
+        // The call is expected to fail. The cluster tests check how.
+        let _ = http.request("POST", format!("{}{path}", nodes[sequence % nodes.len()])).send();
+        faults.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl IsolationStats {
+    fn format_line(&self, base: Duration) -> String {
+        let ms = |share| self.latencies.quantile(share).as_secs_f64() * 1000.0;
+        let times = self.latencies.quantile(0.99).as_secs_f64() / base.as_secs_f64();
+        format!(
+            "{:<14} {:>7} calls of it   neighbours' p50 {:>7.2} ms   p99 {:>7.2} ms   {times:>5.1} times quiet",
+            self.method,
+            self.faults,
+            ms(0.5),
+            ms(0.99)
+        )
+    }
+
+    fn to_json(&self) -> Value {
+        json!({ "method": self.method, "calls": self.faults,
+                "p50_us": self.latencies.quantile(0.5).as_micros() as u64,
+                "p99_us": self.latencies.quantile(0.99).as_micros() as u64 })
+    }
+}

@@ -1,0 +1,181 @@
+//! The load that runs during a move: calls to the moving shard and to other shards, and a probe of disk
+//! latency.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, bail, ensure};
+use shardloom_harness::HttpClient;
+use shardloom_harness::http::call_path;
+
+use super::samples::Samples;
+
+/// The guest that stores the values.
+pub(super) const WORKLOAD: &str = "kv";
+/// The tenant prefix of the moving shard's keys. Each tenant maps to one shard.
+pub(super) const LARGE: &str = "large";
+/// The number of writers for the moving shard, and also for the other shards.
+const WRITERS: usize = 4;
+/// The interval between a writer's calls, which keeps the disk busy but not saturated.
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+/// The call timeout. A node holds a call this long, whatever happens to the owner.
+const CALL_MAX: Duration = Duration::from_secs(30);
+/// The interval and the write size of the disk probe.
+const FDATASYNC_INTERVAL: Duration = Duration::from_millis(25);
+const FDATASYNC_BYTES: usize = 4 << 10;
+
+/// A completed call.
+struct CompletedCall {
+    started: Instant,
+    end: Instant,
+    /// Whether the call went to the moving shard.
+    large: bool,
+}
+
+/// The observations of the load.
+#[derive(Default)]
+pub(super) struct MoveLoadResults {
+    calls: Vec<CompletedCall>,
+    errors: Vec<String>,
+    fdatasync: Samples,
+}
+
+impl MoveLoadResults {
+    /// Checks that every write was executed exactly once.
+    pub(super) fn check(&self) -> Result<()> {
+        match self.errors.first() {
+            Some(first) => bail!("{} calls went wrong, the first: {first}", self.errors.len()),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the number of completed calls, all of which are writes.
+    pub(super) fn writes(&self) -> usize {
+        self.calls.len()
+    }
+
+    /// Returns the longest gap between replies from the moving shard, assuming that calls were always
+    /// waiting.
+    pub(super) fn longest_pause(&self, from: Instant, to: Instant) -> Duration {
+        let mut ends: Vec<Instant> =
+            self.calls.iter().filter(|call| call.large).map(|call| call.end).collect();
+        ends.retain(|end| (from..=to + CALL_MAX).contains(end));
+        ends.sort();
+        let within = ends.windows(2).filter(|pair| pair[0] <= to);
+        within.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+    }
+
+    /// Returns the latencies of the calls to other shards that started in this period.
+    pub(super) fn other_latencies(&self, from: Instant, to: Instant) -> Samples {
+        let mut samples = Samples::default();
+        let others = self.calls.iter().filter(|call| !call.large && (from..to).contains(&call.started));
+        others.for_each(|call| samples.add(call.end - call.started));
+        samples
+    }
+
+    /// Returns the disk's sync latencies.
+    pub(super) fn fdatasync(&self) -> &Samples {
+        &self.fdatasync
+    }
+
+    fn merge(&mut self, other: MoveLoadResults) {
+        self.calls.extend(other.calls);
+        self.errors.extend(other.errors);
+    }
+}
+
+/// Writes to the moving shard and to other shards through all `nodes` while `act` runs.
+pub(super) fn during<T>(
+    nodes: &[String],
+    shard: u32,
+    scratch: &Path,
+    act: impl FnOnce() -> Result<T>,
+) -> Result<(T, MoveLoadResults)> {
+    let tenants = other_tenants(nodes, shard)?;
+    let done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let writers: Vec<_> = (0..2 * WRITERS)
+            .map(|number| {
+                let tenant = if number < WRITERS { LARGE } else { &tenants[number - WRITERS] };
+                let done = &done;
+                scope.spawn(move || write(nodes, tenant, number, done))
+            })
+            .collect();
+        let disk = scope.spawn(|| fdatasync(scratch, &done));
+        let outcome = act();
+        done.store(true, Ordering::Relaxed);
+        let mut results = MoveLoadResults::default();
+        for writer in writers {
+            results.merge(writer.join().map_err(|_| anyhow!("a writer panicked"))??);
+        }
+        results.fdatasync = disk.join().map_err(|_| anyhow!("the measurement of the disk panicked"))??;
+        Ok((outcome?, results))
+    })
+}
+
+/// Finds tenants that are not on the moving shard.
+fn other_tenants(nodes: &[String], shard: u32) -> Result<Vec<String>> {
+    let http = HttpClient::new();
+    let mut tenants = Vec::new();
+    for number in 0..64 {
+        let tenant = format!("small-{number}");
+        let path = call_path(WORKLOAD, &format!("{tenant}:probe"), "put");
+        let reply = http.request("POST", format!("{}{path}", nodes[0])).body(b"x").send()?.ensure_ok()?;
+        if reply.owner_stamp().is_some_and(|stamp| stamp.shard != shard) {
+            tenants.push(tenant);
+        }
+        if tenants.len() == WRITERS {
+            return Ok(tenants);
+        }
+    }
+    bail!("no tenants on other shards were met")
+}
+
+/// Increments a private counter. Every reply must be one more than the previous one.
+fn write(nodes: &[String], tenant: &str, number: usize, done: &AtomicBool) -> Result<MoveLoadResults> {
+    let http = HttpClient::with_connections(1);
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_nanos();
+    let path = call_path("counter", &format!("{tenant}:{number}-{since}"), "add");
+    let (mut results, mut total) = (MoveLoadResults::default(), 0_u64);
+    while !done.load(Ordering::Relaxed) {
+        let started = Instant::now();
+        let node = &nodes[(number + total as usize) % nodes.len()];
+        let request = http.request("POST", format!("{node}{path}")).body(b"1");
+        let request = request.header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
+        total += 1;
+        match request.timeout(CALL_MAX * 2).send()?.ensure_ok() {
+            Ok(reply) if reply.text().trim() == total.to_string() => {
+                results.calls.push(CompletedCall { started, end: Instant::now(), large: tenant == LARGE });
+            }
+            Ok(reply) => {
+                results.errors.push(format!("{tenant}: {} instead of {total}", reply.text().trim()));
+                total = reply.text().trim().parse()?;
+            }
+            Err(error) => {
+                results.errors.push(format!("{tenant}: {error:#}"));
+                total -= 1;
+            }
+        }
+        thread::sleep(WRITE_INTERVAL.saturating_sub(started.elapsed()));
+    }
+    ensure!(total > 0, "nothing was written to {tenant}");
+    Ok(results)
+}
+
+/// Measures how long the disk takes to sync a small write under the current load.
+fn fdatasync(scratch: &Path, done: &AtomicBool) -> Result<Samples> {
+    let mut file = File::create(scratch)?;
+    let mut samples = Samples::default();
+    while !done.load(Ordering::Relaxed) {
+        file.write_all(&[0; FDATASYNC_BYTES])?;
+        let started = Instant::now();
+        file.sync_data()?;
+        samples.add(started.elapsed());
+        thread::sleep(FDATASYNC_INTERVAL);
+    }
+    Ok(samples)
+}
