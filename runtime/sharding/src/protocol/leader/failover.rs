@@ -82,17 +82,21 @@ impl ProposalRetries {
 
     /// Returns how long a proposal may stay pending before it is replaced.
     pub(super) fn proposal_timeout(&self, shard: ShardId, timing: &Timing) -> Duration {
-        let count = self.shards.get(&shard).map_or(0, |state| state.count);
-        (timing.retry * (1 << count.min(BACKOFF_DOUBLINGS_MAX))).min(timing.retry_max)
+        timeout_after(self.shards.get(&shard).map_or(0, |state| state.count), timing)
     }
 
-    /// Drops shards that have not needed an attempt recently.
-    pub(super) fn expire(&mut self, now: Time) {
+    /// Drops shards that have not needed an attempt recently. An uncommitted attempt outlives its proposal's
+    /// timeout, because dropping it would shorten that timeout.
+    pub(super) fn expire(&mut self, now: Time, timing: &Timing) {
         self.shards.retain(|_, state| {
-            let ttl = if state.committed { RESET_AFTER_COMMIT } else { RESET_AFTER };
-            now.since(state.last) < ttl
+            let uncommitted = RESET_AFTER.max(timeout_after(state.count, timing) + RESET_AFTER_COMMIT);
+            now.since(state.last) < if state.committed { RESET_AFTER_COMMIT } else { uncommitted }
         });
     }
+}
+
+fn timeout_after(attempts: u32, timing: &Timing) -> Duration {
+    (timing.retry * (1 << attempts.min(BACKOFF_DOUBLINGS_MAX))).min(timing.retry_max)
 }
 
 /// The inputs for choosing an urgent change for one shard.
@@ -287,18 +291,36 @@ mod tests {
             retries.record_attempt(shard, now, None);
             retries.record_commit(shard);
             now = now + second * 6;
-            retries.expire(now);
+            retries.expire(now, &timing);
             assert!(retries.may_retry(shard, now, &timing));
         }
         for _ in 0..6 {
             retries.record_attempt(shard, now, None);
             now = now + second * 6;
-            retries.expire(now);
+            retries.expire(now, &timing);
         }
         assert!(
             !retries.may_retry(shard, now, &timing),
             "what does not succeed is tried at growing intervals"
         );
+    }
+
+    #[test]
+    fn proposal_timeout_grows_to_its_limit() {
+        let (timing, shard) = (Timing::DEFAULT, ShardId(1));
+        let mut retries = ProposalRetries::default();
+        let mut proposed = Time(0);
+        retries.record_attempt(shard, proposed, None);
+        let mut lifetimes = Vec::new();
+        for now in (1..=240).map(|second| Time(0) + Duration::from_secs(second)) {
+            retries.expire(now, &timing);
+            if now.since(proposed) >= retries.proposal_timeout(shard, &timing) {
+                lifetimes.push(now.since(proposed).as_secs());
+                retries.record_attempt(shard, now, None);
+                proposed = now;
+            }
+        }
+        assert_eq!(lifetimes, [4, 8, 16, 32, 60, 60, 60]);
     }
 
     fn replica(node: u64) -> Replica {

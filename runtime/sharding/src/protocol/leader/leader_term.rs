@@ -447,7 +447,7 @@ impl LeaderTerm {
             self.rounds.recover(config.rules, now, control, shard, &mut self.out);
         }
         self.moves.tick(now, timing, control, &mut self.out);
-        self.retries.expire(now);
+        self.retries.expire(now, timing);
         self.writes.proposal = self.writes.proposal.filter(|(_, since)| now.since(*since) < timing.retry);
         let lost = self.writes.commits.extract_if(.., |_, (since, _, _)| now.since(*since) >= timing.retry);
         for (_, (_, epoch, shards)) in lost.collect::<Vec<_>>() {
