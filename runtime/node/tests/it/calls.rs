@@ -157,17 +157,18 @@ async fn timeout_while_running_is_unknown() {
 async fn full_queue_rejects_immediately() {
     let limits = Limits { shard_queue_calls_max: 2, ..Limits::default() };
     let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    world.client(0).deploy("faulty").await;
-    let calls = (0..8).map(|_| {
-        let client = world.client(0);
-        async move { client.call("faulty", "k", "slow", b"300").await }
-    });
-    let replies = futures::future::join_all(calls).await;
-    let rejected: Vec<_> = replies.iter().filter(|reply| reply.status != 200).collect();
-    assert!(!rejected.is_empty() && rejected.len() < 8);
-    for reply in rejected {
-        assert_eq!(reply.problem(503, "overloaded", "no")["retryable"], true);
-    }
+    let client = world.client(0);
+    client.deploy_with_limits("faulty", &serde_json::json!({ "deadline_ms": 60_000 })).await;
+    let metrics = &world.server(0).metrics;
+    let no_body = || b"content-length: 0\r\n\r\n".to_vec();
+    let _running = start_raw_call(&world, "loop", no_body()).await;
+    until("the guest runs", || metrics.instances_created.get() == 1).await;
+    let _queued =
+        [start_raw_call(&world, "ok", no_body()).await, start_raw_call(&world, "ok", no_body()).await];
+    until("the queue is full", || metrics.queue_depth.get() == 2).await;
+    let reply = client.call("faulty", "k", "ok", b"").await;
+    assert_eq!(reply.problem(503, "overloaded", "no")["retryable"], true);
+    assert_eq!(metrics.queue_depth.get(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,8 +212,8 @@ async fn disconnect_frees_queued_body() {
     let limits = Limits { calls_in_flight_bytes_max: 5000, ..Limits::default() };
     let world = TestCluster::start_with(1, limits, long_timeouts()).await;
     let client = world.client(0);
-    client.deploy("faulty").await;
-    let busy = start_raw_call(&world, "slow", b"content-length: 4\r\n\r\n3000".to_vec()).await;
+    client.deploy_with_limits("faulty", &serde_json::json!({ "deadline_ms": 60_000 })).await;
+    let busy = start_raw_call(&world, "loop", b"content-length: 0\r\n\r\n".to_vec()).await;
     until("the guest has begun", || world.server(0).metrics.instances_created.get() == 1).await;
     let mut body = b"content-length: 3000\r\n\r\n".to_vec();
     body.resize(body.len() + 3000, b'x');

@@ -305,7 +305,7 @@ async fn call_metrics_omit_unknown_workloads() {
 async fn shutdown_finishes_in_flight_calls() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    client.deploy("faulty").await;
+    client.deploy_with_limits("faulty", &serde_json::json!({ "deadline_ms": 60_000 })).await;
     let slow = {
         let client = client.clone();
         async move { client.call("faulty", "k", "slow", b"").await }
