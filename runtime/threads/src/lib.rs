@@ -5,8 +5,8 @@
 //! and return when the load drops. This crate knows nothing about what the tasks do.
 //!
 //! In reading order: [`CallRuntime`] starts the threads, `meter` measures them, and `policy` decides which to
-//! use. [`migration`] migrates a task, and [`MigratingSocket`] migrates its connection. [`stages`] orders the
-//! tasks in the pool.
+//! use. [`run_on_call_threads`] migrates a task, and [`MigratingSocket`] migrates its connection. [`stages`]
+//! orders the tasks in the pool.
 
 mod meter;
 mod migration;

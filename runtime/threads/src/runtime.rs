@@ -66,7 +66,7 @@ impl RuntimePair {
 }
 
 /// The owner of the call threads. Dropping it waits for them to exit. Spawned tasks run in the pool, unless
-/// they [migrate](crate::follow) with the calls.
+/// they [migrate](crate::run_on_call_threads) with the calls.
 #[derive(Debug)]
 pub struct CallRuntime {
     // Drop order matters: both runtimes are signalled to stop before the single thread is waited for.

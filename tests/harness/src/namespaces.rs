@@ -7,7 +7,7 @@
 //! ```
 //!
 //! DNS queries go to the bridge's address, where a test can answer them. See
-//! [`ExternalServers`](crate::outside::Outside).
+//! [`ExternalServers`](crate::external::ExternalServers).
 //!
 //! A cut is a packet filter rule in the receiver's namespace. It applies to one direction only, and the
 //! sender does not notice it. Clients are on the bridge, so cuts between nodes do not affect them.

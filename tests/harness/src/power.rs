@@ -26,7 +26,7 @@ const UNSYNCED_CONTENTS: &str = "Who reads this after the cut has read what no d
 
 /// Cuts the power of all nodes. [`Cluster::restart`] then starts each from the data that its disk retained.
 ///
-/// The nodes must use [`DiskKind::Images`](crate::mount::Disks::Images). Fails if the unsynced marker file
+/// The nodes must use [`DiskKind::Images`](crate::mount::DiskKind::Images). Fails if the unsynced marker file
 /// survives, because the cut then had no effect.
 pub fn cut(cluster: &mut Cluster) -> Result<()> {
     let nodes: Vec<usize> = (0..cluster.size()).collect();

@@ -10,7 +10,7 @@
 //! | `rounds` | an unjoined node's polling of its peers, until a cluster exists |
 //! | `responder` | a member's handling of requests |
 //!
-//! [`shardloom_sharding::founding`] implements the agreement protocol.
+//! [`shardloom_sharding::bootstrap`] implements the agreement protocol.
 
 pub(crate) mod first_entries;
 pub(crate) mod messages;

@@ -178,7 +178,7 @@ impl LeadershipTransfer {
     ///
     /// # Cancel safety
     ///
-    /// Same as [`StepDown::step_down`].
+    /// Same as [`Self::step_down`].
     pub async fn give_up_leadership(&self) -> Result<(), StepDownError> {
         self.observer.record_own_shutdown();
         loop {

@@ -1,4 +1,4 @@
-//! Adds a node and consumes its join token. From level 4, nodes join with [`JoinMember`](crate::Joining)
+//! Adds a node and consumes its join token. From level 4, nodes join with [`JoinMember`](crate::JoinMember)
 //! instead.
 
 use serde::{Deserialize, Serialize};

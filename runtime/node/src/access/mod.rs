@@ -1,9 +1,9 @@
 //! Authorization.
 //!
-//! Client calls, API operations and node-initiated actions all go through [`authorize`], which uses no clock,
-//! lock or network. The caller authenticates first, and passes the tokens from a view that is no older than
-//! the lease under which the node acts. Nothing else creates an [`TokenPolicy`], and one is required to run a
-//! component or write to the control log.
+//! Client calls, API operations and node-initiated actions all go through [`check_access`], which uses no
+//! clock, lock or network. The caller authenticates first, and passes the tokens from a view that is no older
+//! than the lease under which the node acts. Nothing else creates a [`Permitted`], and one is required to run
+//! a component or write to the control log.
 //!
 //! `cases.md` lists the cases, and is also the input of a test.
 

@@ -1,4 +1,4 @@
-//! Admin operations that span nodes, called by the [admin API](crate::front::admin_api).
+//! Admin operations that span nodes, called by the [admin API](crate::ingress::admin_api).
 //!
 //! | topic | modules |
 //! |---|---|

@@ -51,8 +51,8 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A node's server. Shard ownership is tracked by the [`ClusterClient`], not here.
 ///
 /// The creator must run [`NodeServer::serve`] for clients and
-/// [`background_tasks::run`](crate::node::chores::run) for background work, each in its own task, and pass
-/// peer requests to [`NodeServer::handle_peer`].
+/// [`background_tasks::run`](crate::node::background_tasks::run) for background work, each in its own task,
+/// and pass peer requests to [`NodeServer::handle_peer`].
 pub struct NodeServer {
     pub cluster: Arc<ClusterClient>,
     /// Loaded components.

@@ -1,5 +1,5 @@
 //! The inter-node side of queries, feeds and WebSockets. The decision logic is in `shardloom_objects`, and
-//! the HTTP side is in [`front`](crate::front::calls::live).
+//! the HTTP side is in [`ingress`](crate::ingress::calls::live).
 //!
 //! - [`queries`]: queries from handlers. [`all_objects`]: admin queries to all objects.
 //! - [`feed_publisher`]: owners send notifications. [`feed_fetcher`]: subscribers' nodes fetch the events

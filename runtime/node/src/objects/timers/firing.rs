@@ -1,5 +1,5 @@
-//! Drives [`turns`](shardloom_objects::turns): reports which shards this node serves, reads the rows that it
-//! requests, and queues timers as calls to their keys.
+//! Drives [`shardloom_objects::timer_scheduler`]: reports which shards this node serves, reads the
+//! rows that it requests, and queues timers as calls to their keys.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

@@ -1,6 +1,6 @@
 //! Timers on this node. [`firing`] fires them according to the [timer
-//! queue](crate::calls::follow_up::agenda), [`listing`] lets operators list and change them, [`warnings`]
-//! reports problems that need attention, and [`clock`] tracks cluster time.
+//! queue](crate::calls::follow_up::timer_queue), [`listing`] lets operators list and change them,
+//! [`warnings`] reports problems that need attention, and [`clock`] tracks cluster time.
 //!
 //! A timer's call is executed in [`calls`](crate::calls), through its key's call queue.
 
