@@ -15,36 +15,37 @@ pub fn misplaced(tree: &Tree) -> Vec<String> {
         .lines()
         .filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';'));
     let unlisted = modules.filter(|module| row_index(module).is_none());
-    let mut violation: Vec<String> =
+    let mut violations: Vec<String> =
         unlisted.map(|module| format!("{SOURCE}lib.rs: the table lacks {module}")).collect();
     for (module, used) in cycles::top_level(tree, SOURCE) {
         let is_above = |other: &&String| row_index(other).is_some_and(|at| Some(at) < row_index(&module));
-        violation.extend(
+        violations.extend(
             used.iter()
                 .filter(is_above)
                 .map(|other| format!("{SOURCE}{module} uses {other}, which is above it")),
         );
     }
-    violation
+    violations
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const ROOT: &str = "//! | [`front`] | HTTP |\n//! | [`calls`] | calls |\npub mod calls;\npub mod front;";
+    const ROOT: &str =
+        "//! | [`ingress`] | HTTP |\n//! | [`calls`] | calls |\npub mod calls;\npub mod ingress;";
 
-    fn check(root: &str, front: &str, calls: &str) -> Vec<String> {
-        let [lib, front_path, calls_path] =
+    fn check(root: &str, ingress: &str, calls: &str) -> Vec<String> {
+        let [lib, ingress_path, calls_path] =
             ["lib.rs", "ingress/mod.rs", "calls.rs"].map(|file| format!("{SOURCE}{file}"));
-        misplaced(&Tree::from_files(&[(&lib, root), (&front_path, front), (&calls_path, calls)]))
+        misplaced(&Tree::from_files(&[(&lib, root), (&ingress_path, ingress), (&calls_path, calls)]))
     }
 
     #[test]
     fn detects_acyclic_upward_import() {
         assert!(check(ROOT, "use crate::calls::Router;", "").is_empty());
-        let found = check(ROOT, "", "use crate::front::Table;");
-        assert_eq!(found, ["runtime/node/src/calls uses front, which is above it"]);
+        let found = check(ROOT, "", "use crate::ingress::Table;");
+        assert_eq!(found, ["runtime/node/src/calls uses ingress, which is above it"]);
     }
 
     #[test]
