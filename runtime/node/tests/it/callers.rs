@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
@@ -225,7 +225,7 @@ async fn removed_node_cannot_vouch_for_callers() {
         body: "5".into(),
         http: None,
     };
-    let call = Call {
+    let call = || Call {
         id: 1,
         workload: "w".into(),
         activation: 0,
@@ -233,16 +233,25 @@ async fn removed_node_cannot_vouch_for_callers() {
         epoch: world.view(0).map.epoch(shard_of_str("k", SHARDS)),
         hops: 1,
         time_left_ms: 10_000,
-        request: Arc::new(request),
+        request: Arc::new(request.clone()),
         limit: None,
     };
-    let shown = ClientCall { call: call.clone(), shown: Credentials::Nothing };
-    for request in [PeerRequest::ClientCall(Box::new(shown)), PeerRequest::Call(call)] {
-        let reply = world.server(0).handle_peer(removed, request.encode().unwrap()).await;
-        match PeerReply::decode(&reply).unwrap() {
-            PeerReply::Call(CallReply::Failed { code, .. }) => assert_eq!(code, "unauthenticated"),
-            other => panic!("it was answered {other:?}"),
-        }
+    let anonymous =
+        |call| PeerRequest::ClientCall(Box::new(ClientCall { call, shown: Credentials::Nothing }));
+    for wrap in [anonymous, PeerRequest::Call] {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let code = loop {
+            let reply = world.server(0).handle_peer(removed, wrap(call()).encode().unwrap()).await;
+            match PeerReply::decode(&reply).unwrap() {
+                PeerReply::Call(CallReply::Failed { code, .. }) => break code,
+                // The join and the removal can still change the shard's epoch.
+                PeerReply::Call(CallReply::Moved { .. }) if Instant::now() < deadline => {
+                    sleep(Duration::from_millis(10)).await;
+                }
+                other => panic!("unexpected reply: {other:?}"),
+            }
+        };
+        assert_eq!(code, "unauthenticated");
     }
 }
 

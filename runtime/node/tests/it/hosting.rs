@@ -1,5 +1,7 @@
 //! Hosting of HTTP components: hostnames, forwarding headers and CORS.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 use shardloom::config::HttpConfig;
 use shardloom_control::ControlCommand;
@@ -138,9 +140,18 @@ async fn node_address_overrides_workload_host() {
     let mut member =
         cluster.handle(1).applied().read().control.as_ref().unwrap().members[&cluster.handle(1).me()].clone();
     member.addresses.http = "Shop.example:7080".into();
-    cluster.write(ControlCommand::UpdateMember(UpdateMember { member })).await;
-    assert_eq!(health().await.text(), "ok\n");
-    let rejected = try_deploy(&client, ("site", "web-faulty"), with_host("shop.example")).await;
+    // Node 1 periodically resets its record to its configuration. Repeat if it does so during the requests.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let (healthy, rejected) = loop {
+        cluster.write(ControlCommand::UpdateMember(UpdateMember { member: member.clone() })).await;
+        let healthy = health().await;
+        let rejected = try_deploy(&client, ("site", "web-faulty"), with_host("shop.example")).await;
+        if cluster.view(0).member_with_host("shop.example").is_some() {
+            break (healthy, rejected);
+        }
+        assert!(Instant::now() < deadline, "node 1 resets its address too quickly");
+    };
+    assert_eq!(healthy.text(), "ok\n");
     assert!(rejected.problem(409, "refused", "no")["detail"].to_string().contains("is the address of node"));
 }
 

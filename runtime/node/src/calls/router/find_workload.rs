@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use shardloom_control::admin_operations::OperationError;
+
 use crate::problem::{Code, Problem};
 use crate::view::{View, Workload};
 
@@ -23,9 +25,10 @@ pub fn check_not_restoring(view: &View, name: &str) -> Result<(), Problem> {
 
 /// Returns the error for a workload that this node does not know.
 pub fn not_deployed(view: &View, name: &str) -> Problem {
-    if view.operations.check_unlocked(name).is_err() {
-        let message =
-            format!("{name} is being restored or converted to objects: retry when that has finished");
+    if let Err(OperationError::Locked { id, .. }) = view.operations.check_unlocked(name) {
+        let message = format!(
+            "{name} is being restored or converted to objects (operation {id}): retry when that has finished"
+        );
         Problem::new(Code::ShardUnavailable, message)
     } else if view.lease_live {
         Problem::unknown_workload(view, name)
