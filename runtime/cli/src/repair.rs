@@ -8,6 +8,7 @@ use anyhow::bail;
 use clap::Args;
 use shardloom_api::repair::{DAMAGED, Damage, Place, REPAIR, Repair, Survivor};
 use shardloom_api::shards::{SHARDS, ShardQuery, ShardState};
+use shardloom_api::status::STATUS;
 
 use super::client::{ApiResponse, Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::global::Global;
@@ -51,7 +52,13 @@ impl RepairShards {
     /// Lists the damaged shards, or repairs them and waits until they are served.
     pub fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
+        let scope = if self.shard.is_empty() { "every shard" } else { "every selected shard" };
         if !self.accept_data_loss {
+            if let Some(&highest) = self.shard.iter().max()
+                && highest >= client.read(&STATUS)?.value.shards.total
+            {
+                bail!("shard {highest} does not exist");
+            }
             let ApiResponse { mut json, value: mut damaged } = client.read(&DAMAGED)?;
             if let (Some(rows), false) = (json.as_array_mut(), self.shard.is_empty()) {
                 rows.retain(|row| self.shard.iter().any(|shard| row["shard"] == *shard));
@@ -59,7 +66,7 @@ impl RepairShards {
             }
             return global.output().print(&json, || {
                 if damaged.is_empty() {
-                    return "every shard has enough replicas: there is nothing to repair".into();
+                    return format!("{scope} has enough replicas: there is nothing to repair");
                 }
                 let advice = advice(&damaged);
                 format!("{}\n{advice}", table(damaged))
@@ -76,7 +83,7 @@ impl RepairShards {
             client.request(&REPAIR, "", &(), &request, LONG_TIMEOUT)?;
         wait_until_served(&client, &damaged)?;
         global.output().print(&json, || match damaged.len() {
-            0 => "every shard has enough replicas: nothing was done".into(),
+            0 => format!("{scope} has enough replicas: nothing was done"),
             _ => {
                 let summary = summary(&damaged);
                 format!("{}\n{summary}", table(damaged))
