@@ -13,7 +13,7 @@ use crate::map::ShardMap;
 
 /// Millionths in a percent.
 const PER_PERCENT: f64 = 10_000.0;
-const WHOLE: u32 = 1_000_000;
+const MILLION: u32 = 1_000_000;
 
 /// A fraction of all shards, strictly between none and all. Its text form is a percentage: `5%`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ impl CanaryShare {
     /// than `shards` if there are two or more.
     pub fn shard_count(self, shards: u32) -> u32 {
         let nearest =
-            (u64::from(shards) * u64::from(self.millionths) + u64::from(WHOLE / 2)) / u64::from(WHOLE);
+            (u64::from(shards) * u64::from(self.millionths) + u64::from(MILLION / 2)) / u64::from(MILLION);
         let max = shards.saturating_sub(1).max(1);
         u32::try_from(nearest).unwrap_or(max).clamp(1, max)
     }
@@ -51,7 +51,7 @@ impl FromStr for CanaryShare {
         let plain = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         let percent: f64 = number.parse().ok().filter(|_| plain).ok_or_else(bad)?;
         let millionths = (percent * PER_PERCENT).round();
-        if millionths < 1.0 || millionths >= f64::from(WHOLE) {
+        if millionths < 1.0 || millionths >= f64::from(MILLION) {
             return Err(bad());
         }
         Ok(CanaryShare { millionths: millionths as u32 })
@@ -99,8 +99,8 @@ pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) 
         }
     }
     order.sort_unstable();
-    let wanted = share.shard_count(map.shard_count()) as usize;
-    let mut chosen: Vec<ShardId> = order.into_iter().take(wanted).map(|(_, _, shard)| shard).collect();
+    let canary_count = share.shard_count(map.shard_count()) as usize;
+    let mut chosen: Vec<ShardId> = order.into_iter().take(canary_count).map(|(_, _, shard)| shard).collect();
     chosen.sort_unstable();
     chosen
 }

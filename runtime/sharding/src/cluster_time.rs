@@ -53,6 +53,10 @@ mod tests {
         for wrong in [0, 1_000_000] {
             assert_eq!(median(AllRules, 3, &[wrong, 5_000], Some(5_000)), Some(5_000));
         }
-        assert_eq!(median(AllRules, 3, &[70, 71], Some(5_000)), Some(71), "most clocks were set");
+        assert_eq!(
+            median(AllRules, 3, &[70, 71], Some(5_000)),
+            Some(71),
+            "a majority of the clocks was adjusted"
+        );
     }
 }

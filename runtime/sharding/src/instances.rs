@@ -1,7 +1,7 @@
 //! Decides whether an instance may be reused on another shard or in another epoch, given that its memory may
 //! hold state that it has read.
 
-use crate::ids::{Epoch, ShardId};
+use crate::protocol::messages::ShardEpoch;
 use crate::protocol::rules::{Rule, Rules};
 
 /// Whether an instance may be reused on a given shard and epoch.
@@ -18,7 +18,7 @@ pub enum Reusability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InstanceMemory {
     /// The shard and epoch of that state.
-    pub source: (ShardId, Epoch),
+    pub source: ShardEpoch,
     /// Whether all of that state is committed.
     pub is_committed: bool,
     /// Whether the epoch has ended, so that no more of it will be committed.
@@ -29,7 +29,7 @@ impl InstanceMemory {
     /// Decides whether the instance may run on `target`. On the same shard and epoch, a reply waits for
     /// everything that the instance has seen. Elsewhere it would not, so uncommitted state must not be
     /// carried there (rule 29).
-    pub fn reusability(self, rules: impl Rules, target: (ShardId, Epoch)) -> Reusability {
+    pub fn reusability(self, rules: impl Rules, target: ShardEpoch) -> Reusability {
         if self.source == target || self.is_committed || !rules.holds(Rule::MemoryOfCommitted) {
             Reusability::Yes
         } else if self.is_epoch_over {

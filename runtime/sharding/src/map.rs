@@ -183,7 +183,7 @@ impl ShardMap {
             let slot = match known.or_else(|| self.table.hold(*replica)) {
                 Some(slot) => slot,
                 None => {
-                    next.replicas[..index].iter().for_each(|taken| self.table.release(*taken));
+                    next.replicas[..index].iter().for_each(|slot| self.table.release(*slot));
                     return Err(AssignError::TableFull);
                 }
             };

@@ -34,6 +34,8 @@ mod bits;
 mod columns;
 mod frame;
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::change::Change;
@@ -78,7 +80,7 @@ pub fn encode_map(map: &ShardMap) -> Vec<u8> {
     let mut writer = FrameWriter::new(FrameKind::Map);
     writer.varint(map.rows().len() as u64);
     writer.table(&table);
-    writer.numbers(epochs, map.rows().iter().map(|row| row.epoch.0));
+    writer.numbers(epochs.0..=epochs.1, map.rows().iter().map(|row| row.epoch.0));
     let none = table.len() as u16;
     match columns {
         0 => write_rows::<0>(&mut writer, map.rows(), &indices, none),
@@ -235,8 +237,9 @@ fn first_columns<const C: usize>(row: &[u16; REPLICAS_MAX]) -> [u16; C] {
     std::array::from_fn(|column| row[column])
 }
 
-fn min_max(numbers: impl Iterator<Item = u64>) -> (u64, u64) {
-    numbers.fold((u64::MAX, 0), |(min, max), number| (min.min(number), max.max(number)))
+fn min_max(numbers: impl Iterator<Item = u64>) -> RangeInclusive<u64> {
+    let (min, max) = numbers.fold((u64::MAX, 0), |(min, max), number| (min.min(number), max.max(number)));
+    min..=max
 }
 
 /// Checks the constraints across changes. Each individual change is checked when it is encoded.

@@ -79,8 +79,8 @@ mod tests {
     #[test]
     fn mark_covers_earlier_names() {
         let mark = Some(name(2, 5, 1));
-        let found = [name(2, 5, 0), name(2, 5, 1), name(2, 5, 2)].map(|name| name.is_new(AllRules, mark));
-        assert_eq!(found, [false, false, true]);
+        let is_new = [name(2, 5, 0), name(2, 5, 1), name(2, 5, 2)].map(|name| name.is_new(AllRules, mark));
+        assert_eq!(is_new, [false, false, true]);
         assert!(name(0, 0, 0).is_new(AllRules, None));
     }
 }

@@ -116,21 +116,21 @@ pub fn plan_with_reasons(
 ) -> Vec<PlannedChange> {
     let peers = Peers::new(map, members);
     let weights = Weights::new(weights, map.shard_count());
-    let wanted = usize::from(settings.replicas).clamp(1, REPLICAS_MAX);
+    let target_replicas = usize::from(settings.replicas).clamp(1, REPLICAS_MAX);
 
     let mut draft = Draft::new(map, &peers, &weights);
     draft.set_cooling_down(cooling_down);
-    repair::repair(&mut draft, wanted);
+    repair::repair(&mut draft, target_replicas);
     draft.limit_moves(settings.moves_max);
     draft.start_step(PlanStep::Spread);
     spread::spread(&mut draft);
     draft.start_step(PlanStep::BalanceReplicas);
-    replica_balance::balance_replicas(&mut draft, wanted, settings.threshold_percent);
+    replica_balance::balance_replicas(&mut draft, target_replicas, settings.threshold_percent);
     draft.start_step(PlanStep::BalanceOwners);
     owner_balance::balance_owners(&mut draft, settings.threshold_percent);
     let explained = |(change, transition)| PlannedChange {
         change,
-        reason: reason::explain(map, &peers, &transition, wanted),
+        reason: reason::explain(map, &peers, &transition, target_replicas),
     };
     draft.into_changes().into_iter().map(explained).collect()
 }

@@ -207,7 +207,7 @@ mod tests {
     impl TaskQueue for FakeQueue {
         type Call = ();
 
-        fn add(&self, (): ()) -> bool {
+        fn add(&self, _call: ()) -> bool {
             self.0.replace(1) == 0
         }
 
@@ -225,12 +225,12 @@ mod tests {
         let (mut tasks, queue) = (ShardTasks::default(), FakeQueue::default());
         for _ in 0..3 {
             assert!(submit(&mut tasks, &queue).accepted);
-            assert!(!submit(&mut tasks, &queue).accepted, "its queue is full");
+            assert!(!submit(&mut tasks, &queue).accepted, "the queue is full");
             queue.0.set(0);
         }
         assert_eq!(tasks.retain_needed(|_, _| false), 0);
         assert_eq!((tasks.finish("w", Epoch(1), 2), tasks.finish("another", Epoch(1), 1)), (0, 0));
-        assert!(!submit(&mut tasks, &queue).added_workload_task, "its place is taken");
+        assert!(!submit(&mut tasks, &queue).added_workload_task, "the task still exists");
         assert_eq!((tasks.finish("w", Epoch(1), 1), tasks.finish("w", Epoch(1), 1)), (0, 1));
         assert!(tasks.is_empty());
     }
@@ -240,7 +240,7 @@ mod tests {
         let (mut tasks, queue) = (ShardTasks::default(), FakeQueue::default());
         submit(&mut tasks, &queue);
         assert_eq!((tasks.retain_needed(|_, _| false), tasks.retain_needed(|_, _| true)), (0, 0));
-        assert_eq!(tasks.finish("w", Epoch(1), 1), 0, "it is wanted again");
+        assert_eq!(tasks.finish("w", Epoch(1), 1), 0, "the task is needed again");
         assert_eq!((tasks.idle().count(), tasks.retain_needed(|_, _| false)), (1, 1));
     }
 
@@ -288,11 +288,11 @@ mod tests {
         let name = TaskName::workload("w");
         let outcome = tasks.submit(&name, Epoch(2), 2, (), |_| new.clone());
         assert_eq!(outcome, SubmitOutcome { accepted: true, added_workload_task: false, replaced: false });
-        assert_eq!((new.0.get(), tasks.len()), (1, 1), "it has a task of its own");
+        assert_eq!((new.0.get(), tasks.len()), (1, 1), "the new epoch has its own task");
         assert_eq!(
             (tasks.finish("w", Epoch(1), 1), tasks.retain_needed(|_, _| false)),
             (0, 0),
-            "it is under way"
+            "the call is in progress"
         );
         assert_eq!((tasks.finish("w", Epoch(2), 1), tasks.len()), (1, 0));
     }

@@ -279,9 +279,9 @@ mod tests {
         {
             let mut nodes = nodes("aaaaa");
             nodes.insert(NodeId(2), NodeCondition { disk: DiskId(disk), zone: "a".into(), availability });
-            let found = Topology::new(&nodes, &voters, &control).tolerance();
-            assert_eq!((found.node_failures, found.shards_at_risk), (0, 1), "{availability:?}");
-            assert_eq!(found.voter_failures, voter_failures, "{availability:?}");
+            let tolerance = Topology::new(&nodes, &voters, &control).tolerance();
+            assert_eq!((tolerance.node_failures, tolerance.shards_at_risk), (0, 1), "{availability:?}");
+            assert_eq!(tolerance.voter_failures, voter_failures, "{availability:?}");
         }
     }
 
@@ -299,9 +299,9 @@ mod tests {
         let (nodes, mut control) = (nodes("abcab"), one_shard(&[0, 1, 2]));
         assert_eq!(critical(&Topology::new(&nodes, &[set(&[0, 1, 2])], &control).tolerance()), "");
         control.apply_propose(3, &[change(1, &[0, 1, 4])]);
-        let found = Topology::new(&nodes, &[set(&[0, 1, 2]), set(&[0, 1, 3])], &control).tolerance();
-        assert_eq!(found.critical_zones["a"], Impact { stops_cluster: true, shards_unavailable: 0 });
-        assert_eq!(found.critical_zones["b"], Impact { stops_cluster: false, shards_unavailable: 1 });
+        let tolerance = Topology::new(&nodes, &[set(&[0, 1, 2]), set(&[0, 1, 3])], &control).tolerance();
+        assert_eq!(tolerance.critical_zones["a"], Impact { stops_cluster: true, shards_unavailable: 0 });
+        assert_eq!(tolerance.critical_zones["b"], Impact { stops_cluster: false, shards_unavailable: 1 });
     }
 
     #[test]
@@ -317,8 +317,12 @@ mod tests {
         ] {
             let candidate = |at| Candidate { zone: &zones[at..=at], stores_replicas: true };
             let nodes: Vec<Candidate<'_>> = (0..zones.len()).map(candidate).collect();
-            let found = Topology::projected(&nodes, replicas).tolerance();
-            assert_eq!((found.node_failures, critical(&found).as_str()), (failures, expected), "{zones}");
+            let tolerance = Topology::projected(&nodes, replicas).tolerance();
+            assert_eq!(
+                (tolerance.node_failures, critical(&tolerance).as_str()),
+                (failures, expected),
+                "{zones}"
+            );
         }
     }
 }

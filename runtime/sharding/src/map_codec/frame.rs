@@ -1,6 +1,7 @@
 //! The framing of the encoding: magic number, format version, sections and checksum.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::de::{Error, SeqAccess, Visitor};
 
@@ -61,10 +62,15 @@ impl FrameWriter {
         }
     }
 
-    /// Writes a `numbers` section. `range` is their minimum and maximum.
-    pub(super) fn numbers(&mut self, range: (u64, u64), numbers: impl ExactSizeIterator<Item = u64>) {
-        let min = range.0.min(range.1);
-        let bits = bits_of(range.1 - min);
+    /// Writes a `numbers` section. `range` spans their minimum and maximum, and is empty if there are none.
+    pub(super) fn numbers(
+        &mut self,
+        range: RangeInclusive<u64>,
+        numbers: impl ExactSizeIterator<Item = u64>,
+    ) {
+        let (min, max) = range.into_inner();
+        let min = min.min(max);
+        let bits = bits_of(max - min);
         self.varint(min);
         self.out.push(bits as u8);
         if bits > 0 {
@@ -74,7 +80,7 @@ impl FrameWriter {
         }
     }
 
-    /// Writes rows, each as its `C` places in a table of that length.
+    /// Writes rows, each as its `C` indices into a table of `table_len` entries.
     pub(super) fn rows<const C: usize>(
         &mut self,
         table_len: usize,
@@ -118,10 +124,10 @@ impl<'a> FrameReader<'a> {
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], CodecError> {
-        let (taken, remaining) =
+        let (head, remaining) =
             self.remaining.split_at_checked(count).ok_or(CodecError::Length { bytes: self.bytes })?;
         self.remaining = remaining;
-        Ok(taken)
+        Ok(head)
     }
 
     fn byte(&mut self) -> Result<u8, CodecError> {

@@ -167,10 +167,11 @@ impl LoadTable {
         let before = source.deviation(source.load) + target.deviation(target.load);
         let after =
             source.deviation(source.load.saturating_sub(weight)) + target.deviation(target.load + weight);
-        let falls = |load: &PeerLoad| u128::from((2 * load.load).saturating_sub(weight));
-        let rises = |load: &PeerLoad| u128::from(2 * load.load + weight);
-        let is_more_even =
-            || falls(source) * u128::from(target.capacity) > rises(target) * u128::from(source.capacity);
+        let decrease = |load: &PeerLoad| u128::from((2 * load.load).saturating_sub(weight));
+        let increase = |load: &PeerLoad| u128::from(2 * load.load + weight);
+        let is_more_even = || {
+            decrease(source) * u128::from(target.capacity) > increase(target) * u128::from(source.capacity)
+        };
         after < before || (after == before && is_more_even())
     }
 

@@ -127,8 +127,8 @@ fn find_chain(draft: &Draft<'_>, shards: &[u32]) -> Option<Vec<(u32, Peer)>> {
     let owners = draft.peers.owners();
     let overloaded: Vec<Peer> =
         owners.iter().copied().filter(|peer| draft.owned.is_overloaded(*peer)).collect();
-    let found = search(draft, &owned_by, &overloaded, |_| true);
-    found.or_else(|| {
+    let chain = search(draft, &owned_by, &overloaded, |_| true);
+    chain.or_else(|| {
         let spare = owners.iter().copied().filter(|peer| draft.owned.can_spare(*peer, 1)).collect::<Vec<_>>();
         search(draft, &owned_by, &spare, |to| draft.owned.is_underloaded(to))
     })

@@ -117,12 +117,12 @@ impl<'a> Picker<'a> {
     /// Picks the best peer for a new replica of the shard whose replicas are `set`, and adds `weight` to that
     /// peer's load.
     pub(super) fn pick(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
-        let mut skipped = [None; SKIPPED_MAX];
+        let mut skipped = [None; SKIPPED_PEERS_MAX];
         let mut skipped_count = 0;
-        let found = loop {
+        let choice = loop {
             let best = self.best(set);
             match best {
-                Some(peer) if self.peers.shares_node(peer, set) && skipped_count < SKIPPED_MAX => {
+                Some(peer) if self.peers.shares_node(peer, set) && skipped_count < SKIPPED_PEERS_MAX => {
                     let state = self.states[usize::from(peer)];
                     self.zones[usize::from(state.zone)].set(state.leaf, TreeEntry::EMPTY);
                     skipped[skipped_count] = Some(peer);
@@ -133,17 +133,17 @@ impl<'a> Picker<'a> {
             }
         };
         skipped.into_iter().flatten().for_each(|peer| self.update_entry(peer));
-        if let Some(peer) = found {
+        if let Some(peer) = choice {
             self.add(peer, weight as f64);
         }
-        found
+        choice
     }
 
     /// Like [`Picker::pick`], but considers only peers that may own the shard. A linear scan is enough,
     /// because the best peers almost always include one.
     pub(super) fn pick_owner(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
         let free = self.peers.owners().iter().copied().filter(|peer| !self.peers.shares_node(*peer, set));
-        let found = free.min_by(|a, b| {
+        let choice = free.min_by(|a, b| {
             let zone_replicas = |peer: Peer| self.peers.count_in_zone(self.peers.zone(peer), set);
             let load = |peer: Peer| {
                 let state = self.states[usize::from(peer)];
@@ -151,8 +151,8 @@ impl<'a> Picker<'a> {
             };
             zone_replicas(*a).cmp(&zone_replicas(*b)).then(load(*a).total_cmp(&load(*b))).then(a.cmp(b))
         })?;
-        self.add(found, weight as f64);
-        Some(found)
+        self.add(choice, weight as f64);
+        Some(choice)
     }
 
     /// Subtracts the weight of a removed replica from the peer's load.
@@ -198,4 +198,4 @@ impl<'a> Picker<'a> {
 
 /// Maximum number of peers that one search skips: the shard's own nodes, plus a few for nodes with several
 /// disks.
-const SKIPPED_MAX: usize = 8;
+const SKIPPED_PEERS_MAX: usize = 8;

@@ -145,10 +145,15 @@ impl fmt::Display for Reason {
 }
 
 /// Derives the reason for a change from the planning step that made it and the desired number of replicas.
-pub(super) fn explain(map: &ShardMap, peers: &Peers, origin: &PlacementChange, wanted: usize) -> Reason {
+pub(super) fn explain(
+    map: &ShardMap,
+    peers: &Peers,
+    origin: &PlacementChange,
+    target_replicas: usize,
+) -> Reason {
     let PlacementChange { step, before, after } = *origin;
     match step {
-        PlanStep::Repair => explain_repair(peers, wanted, before),
+        PlanStep::Repair => explain_repair(peers, target_replicas, before),
         PlanStep::Spread => Reason::SpreadsZones,
         PlanStep::BalanceOwners => Reason::LevelsOwners,
         PlanStep::BalanceReplicas => {
@@ -160,7 +165,7 @@ pub(super) fn explain(map: &ShardMap, peers: &Peers, origin: &PlacementChange, w
     }
 }
 
-fn explain_repair(peers: &Peers, wanted: usize, before: ShardPlacement) -> Reason {
+fn explain_repair(peers: &Peers, target_replicas: usize, before: ShardPlacement) -> Reason {
     if before.set().is_empty() {
         return Reason::New;
     }
@@ -182,7 +187,7 @@ fn explain_repair(peers: &Peers, wanted: usize, before: ShardPlacement) -> Reaso
         })
     };
     let count_reason = || match before.set().len() {
-        count if count > wanted => Reason::TooManyReplicas,
+        count if count > target_replicas => Reason::TooManyReplicas,
         _ => Reason::TooFewReplicas,
     };
     owner_reason.or_else(replica_reason).unwrap_or_else(count_reason)

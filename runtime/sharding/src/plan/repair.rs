@@ -5,9 +5,9 @@ use super::peers::{NO_PEER, Peer};
 use super::picker::Picker;
 use super::{MemberStatus, shares};
 
-/// Gives every shard an owner and `wanted` replicas, as far as the members allow.
-pub(super) fn repair(draft: &mut Draft<'_>, wanted: usize) {
-    let achievable = wanted.min(draft.peers.live_nodes());
+/// Gives every shard an owner and `target_replicas` replicas, as far as the members allow.
+pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize) {
+    let achievable = target_replicas.min(draft.peers.live_nodes());
     let degraded: Vec<u32> =
         (0..draft.shard_count()).filter(|shard| !draft.is_healthy(*shard, achievable)).collect();
     if degraded.is_empty() {
@@ -25,15 +25,15 @@ pub(super) fn repair(draft: &mut Draft<'_>, wanted: usize) {
     let shard_weight_total = draft.weights.total();
     let shares = shares::replica_shares(
         draft.peers,
-        shard_weight_total.saturating_mul(wanted as u64),
+        shard_weight_total.saturating_mul(target_replicas as u64),
         shard_weight_total,
-        wanted,
+        target_replicas,
     );
     let mean = shard_weight_total as f64 / f64::from(draft.shard_count().max(1));
     let mut picker = Picker::new(draft.peers, &shares, |peer| draft.held.load(peer), mean);
     for shard in degraded {
         let before = draft.committed(shard);
-        let after = repair_shard(draft, &mut picker, shard, before, wanted);
+        let after = repair_shard(draft, &mut picker, shard, before, target_replicas);
         if after != before {
             draft.write(shard, before, after);
             if before.owner != NO_PEER && !draft.peers.is_reachable(before.owner) {
@@ -48,14 +48,14 @@ fn repair_shard(
     picker: &mut Picker<'_>,
     shard: u32,
     before: ShardPlacement,
-    wanted: usize,
+    target_replicas: usize,
 ) -> ShardPlacement {
     if before.set().is_empty() {
-        return initial_placement(draft, picker, draft.weights.get(shard), wanted);
+        return initial_placement(draft, picker, draft.weights.get(shard), target_replicas);
     }
     let mut after = before;
     if draft.can_recover(shard) {
-        after = repair_replicas(draft, picker, draft.weights.get(shard), before, wanted);
+        after = repair_replicas(draft, picker, draft.weights.get(shard), before, target_replicas);
     }
     after.owner = choose_owner(draft, before, after);
     after
@@ -66,10 +66,10 @@ fn initial_placement(
     draft: &Draft<'_>,
     picker: &mut Picker<'_>,
     weight: u64,
-    wanted: usize,
+    target_replicas: usize,
 ) -> ShardPlacement {
     let mut after = ShardPlacement::with_owner(NO_PEER);
-    for _ in 0..wanted {
+    for _ in 0..target_replicas {
         let Some(peer) = picker.pick(after.set(), weight) else { break };
         after.add(peer);
     }
@@ -83,14 +83,14 @@ fn repair_replicas(
     picker: &mut Picker<'_>,
     weight: u64,
     before: ShardPlacement,
-    wanted: usize,
+    target_replicas: usize,
 ) -> ShardPlacement {
     let peers = draft.peers;
     let mut after = ShardPlacement::with_owner(before.owner);
     let stays = |peer: &&Peer| keeps_replicas(peers.status(**peer));
     let mut remaining = before.set().iter().filter(stays).count();
     let mut dropped = Vec::new();
-    while remaining > wanted {
+    while remaining > target_replicas {
         let Some(peer) = choose_surplus_replica(draft, before, &dropped) else { break };
         picker.release(peer, weight);
         dropped.push(peer);
@@ -99,7 +99,7 @@ fn repair_replicas(
     for peer in before.set().iter().filter(stays).filter(|peer| !dropped.contains(peer)) {
         after.add(*peer);
     }
-    while after.set().len() < wanted {
+    while after.set().len() < target_replicas {
         match picker.pick(after.set(), weight) {
             Some(peer) => after.add(peer),
             None => break,
@@ -115,7 +115,7 @@ fn repair_replicas(
     }
     let leaving = before.set().iter().filter(|peer| peers.status(**peer) == MemberStatus::Draining);
     for peer in leaving {
-        if after.set().len() < wanted && !peers.shares_node(*peer, after.set()) {
+        if after.set().len() < target_replicas && !peers.shares_node(*peer, after.set()) {
             after.add(*peer);
         }
     }

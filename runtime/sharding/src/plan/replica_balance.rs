@@ -19,9 +19,9 @@ enum MovableReplicas {
     All,
 }
 
-pub(super) fn balance_replicas(draft: &mut Draft<'_>, wanted: usize, threshold_percent: u32) {
+pub(super) fn balance_replicas(draft: &mut Draft<'_>, target_replicas: usize, threshold_percent: u32) {
     let total = draft.peers.live().iter().map(|peer| draft.held.load(*peer)).sum();
-    let shares = shares::replica_shares(draft.peers, total, draft.weights.total(), wanted);
+    let shares = shares::replica_shares(draft.peers, total, draft.weights.total(), target_replicas);
     for (peer, share) in draft.peers.live().iter().zip(shares) {
         draft.held.set_limits(*peer, share, threshold_percent);
     }

@@ -50,16 +50,21 @@ pub(super) fn owner_shares(peers: &Peers, total: u64) -> Vec<f64> {
 }
 
 /// Returns each live peer's share of the total replica weight. `shard_weight_total` counts each shard once. A
-/// node holds a shard at most once, and a zone at most as often as an even spread of `wanted` replicas
+/// node holds a shard at most once, and a zone at most as often as an even spread of `target_replicas`
 /// requires.
-pub(super) fn replica_shares(peers: &Peers, total: u64, shard_weight_total: u64, wanted: usize) -> Vec<f64> {
+pub(super) fn replica_shares(
+    peers: &Peers,
+    total: u64,
+    shard_weight_total: u64,
+    target_replicas: usize,
+) -> Vec<f64> {
     let mut zones: Vec<Vec<usize>> = vec![Vec::new(); peers.zone_count()];
     for (at, peer) in peers.live().iter().enumerate() {
         zones[peers.zone(*peer)].push(at);
     }
     let claim =
         |at: &usize| Claim { capacity: peers.capacity(peers.live()[*at]), share_max: shard_weight_total };
-    let per_zone_max = replicas_per_zone_max(zones.iter().map(Vec::len), wanted);
+    let per_zone_max = replicas_per_zone_max(zones.iter().map(Vec::len), target_replicas);
     let zone_claims: Vec<Claim> = zones
         .iter()
         .map(|nodes| Claim {
@@ -79,10 +84,10 @@ pub(super) fn replica_shares(peers: &Peers, total: u64, shard_weight_total: u64,
 
 /// Returns the number of a shard's replicas in the fullest zone, when they are spread as evenly as the zone
 /// sizes allow.
-fn replicas_per_zone_max(sizes: impl Iterator<Item = usize> + Clone, wanted: usize) -> usize {
-    (1..=wanted)
-        .find(|limit| sizes.clone().map(|size| size.min(*limit)).sum::<usize>() >= wanted)
-        .unwrap_or(wanted)
+fn replicas_per_zone_max(sizes: impl Iterator<Item = usize> + Clone, target_replicas: usize) -> usize {
+    (1..=target_replicas)
+        .find(|limit| sizes.clone().map(|size| size.min(*limit)).sum::<usize>() >= target_replicas)
+        .unwrap_or(target_replicas)
 }
 
 #[cfg(test)]

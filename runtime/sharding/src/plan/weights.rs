@@ -6,25 +6,25 @@ pub const WEIGHT_MAX: u32 = 1_000_000_000;
 
 /// The weights of all shards. No weight is 0, so an idle shard is distributed like any other, but last.
 pub(super) struct Weights<'a> {
-    given: &'a [u32],
+    values: &'a [u32],
     shard_count: u32,
     /// The weight of each shard, if it is the same for all.
     uniform: Option<u32>,
 }
 
 impl<'a> Weights<'a> {
-    pub(super) fn new(given: &'a [u32], shard_count: u32) -> Weights<'a> {
-        let given = &given[..given.len().min(shard_count as usize)];
-        let first = given.first().copied().unwrap_or(1).max(1);
-        let all_given = given.len() == shard_count as usize;
-        let same = given.iter().all(|weight| (*weight).max(1) == first) && (all_given || first == 1);
-        Weights { given, shard_count, uniform: same.then_some(1) }
+    pub(super) fn new(values: &'a [u32], shard_count: u32) -> Weights<'a> {
+        let values = &values[..values.len().min(shard_count as usize)];
+        let first = values.first().copied().unwrap_or(1).max(1);
+        let is_complete = values.len() == shard_count as usize;
+        let same = values.iter().all(|weight| (*weight).max(1) == first) && (is_complete || first == 1);
+        Weights { values, shard_count, uniform: same.then_some(1) }
     }
 
     pub(super) fn get(&self, shard: u32) -> u64 {
         match self.uniform {
             Some(weight) => u64::from(weight),
-            None => u64::from(self.given.get(shard as usize).copied().unwrap_or(1).max(1)),
+            None => u64::from(self.values.get(shard as usize).copied().unwrap_or(1).max(1)),
         }
     }
 

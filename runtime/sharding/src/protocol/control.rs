@@ -177,7 +177,8 @@ impl ShardControl {
     pub fn apply_commit_with_rules<R: Rules>(
         &mut self,
         rules: R,
-        (written, decided): (Term, Term),
+        written: Term,
+        decided: Term,
         epoch: Epoch,
         shards: &[ShardId],
     ) -> Vec<ShardId> {
@@ -252,7 +253,7 @@ impl ShardControl {
         epoch: Epoch,
         shards: &[ShardId],
     ) -> Vec<ShardId> {
-        self.apply_commit_with_rules(AllRules, (written, decided), epoch, shards)
+        self.apply_commit_with_rules(AllRules, written, decided, epoch, shards)
     }
 }
 
@@ -302,8 +303,16 @@ mod tests {
         control.apply_propose(5, &[three]);
         control.apply_commit(Term(1), Term(1), Epoch(5), &[ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)), None);
-        assert_eq!(control.apply_repair(6, &[change(4, 3)], EmptyShardPolicy::Reject), [], "another map");
-        assert_eq!(control.apply_repair(7, &[change(5, 9)], EmptyShardPolicy::Reject), [], "nothing is left");
+        assert_eq!(
+            control.apply_repair(6, &[change(4, 3)], EmptyShardPolicy::Reject),
+            [],
+            "the base epoch is stale"
+        );
+        assert_eq!(
+            control.apply_repair(7, &[change(5, 9)], EmptyShardPolicy::Reject),
+            [],
+            "no replica survives"
+        );
         assert_eq!(control.apply_repair(8, &[change(5, 3)], EmptyShardPolicy::Reject), [ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)).unwrap()[..], [replica(3)]);
         control.apply_propose(9, &[change(5, 2)]);

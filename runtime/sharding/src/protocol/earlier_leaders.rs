@@ -78,14 +78,18 @@ mod tests {
 
     #[test]
     fn voter_distinguishes_earlier_terms() {
-        let mut heard = LastHeartbeats::new(Time(5));
-        assert_eq!(heard.before(Term(1)), Some(Time(5)), "the process before may have heard one until then");
-        heard.record(Term(3), Time(10));
-        heard.record(Term(3), Time(20));
-        assert_eq!((heard.before(Term(3)), heard.before(Term(4))), (Some(Time(5)), Some(Time(20))));
-        heard.record(Term(4), Time(30));
-        heard.record(Term(3), Time(40));
-        assert_eq!((heard.before(Term(4)), heard.before(Term(3))), (Some(Time(20)), None));
+        let mut heartbeats = LastHeartbeats::new(Time(5));
+        assert_eq!(
+            heartbeats.before(Term(1)),
+            Some(Time(5)),
+            "the previous boot may have received a heartbeat until then"
+        );
+        heartbeats.record(Term(3), Time(10));
+        heartbeats.record(Term(3), Time(20));
+        assert_eq!((heartbeats.before(Term(3)), heartbeats.before(Term(4))), (Some(Time(5)), Some(Time(20))));
+        heartbeats.record(Term(4), Time(30));
+        heartbeats.record(Term(3), Time(40));
+        assert_eq!((heartbeats.before(Term(4)), heartbeats.before(Term(3))), (Some(Time(20)), None));
     }
 
     #[test]

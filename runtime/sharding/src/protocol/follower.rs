@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(
             follower.retain_after(TAIL, NO_CUTOFF),
             Some(Position(7_000)),
-            "it has the snapshot, and catches up"
+            "the follower has the snapshot and is catching up"
         );
     }
 
@@ -212,7 +212,7 @@ mod tests {
         }
         assert!((15..30).contains(&now.since(Time(0)).as_secs()), "{now:?}");
         follower.acked = TAIL;
-        assert!(!follower.is_lagging(TAIL), "it has everything");
+        assert!(!follower.is_lagging(TAIL), "the follower has the whole log");
     }
 
     #[test]
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(
             follower.retain_after(TAIL, NO_CUTOFF),
             Some(follower.acked),
-            "the little that it lacks is kept"
+            "a short missing suffix is retained"
         );
         follower.retries = 0;
         assert_eq!(

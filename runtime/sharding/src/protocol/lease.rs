@@ -19,7 +19,7 @@ use super::timing::{Time, Timing, add_drift_margin};
 
 /// Maximum number of renewals that a node tracks, and of grants that wait for a proposal. This is more than
 /// fit in one lease period.
-const TRACKED_MAX: usize = 16;
+const TRACKED_RENEWALS_MAX: usize = 16;
 
 /// The timing to assume for a grant without a length. Below format level 4 no grant has one, and each node
 /// uses its own setting, which equals this unless an operator has changed it. Builds that read those levels
@@ -106,7 +106,7 @@ impl NodeLease {
     /// Records a renewal that is sent now, and returns its sequence number.
     pub fn renew(&mut self, now: Time) -> u64 {
         self.number += 1;
-        if self.sent.len() == TRACKED_MAX {
+        if self.sent.len() == TRACKED_RENEWALS_MAX {
             self.sent.pop_front();
         }
         self.sent.push_back((self.number, now));
@@ -143,7 +143,7 @@ impl NodeLease {
         };
         let until = *sent + self.last_length;
         if proposal > applied && rules.holds(Rule::GrantAfterApply) {
-            if self.waiting.len() == TRACKED_MAX {
+            if self.waiting.len() == TRACKED_RENEWALS_MAX {
                 self.waiting.pop_front();
             }
             self.waiting.push_back((until, proposal));
@@ -182,6 +182,14 @@ impl NodeLease {
     /// Whether the node may serve now.
     pub fn is_live(&self, now: Time) -> bool {
         now < self.until
+    }
+
+    /// Asserts the lease's invariants in debug builds. `applied` is the newest applied proposal.
+    pub(super) fn check_invariants(&self, applied: Epoch) {
+        debug_assert!(
+            self.waiting.iter().all(|(_, proposal)| *proposal > applied),
+            "a grant is waiting for a proposal up to {applied:?}, which has been applied: {self:?}"
+        );
     }
 }
 
@@ -266,7 +274,11 @@ mod tests {
         lease.leader_changed(at(100));
         let number = lease.renew(at(100));
         assert_eq!(lease.renew_every(at(1099), &TIMING), TIMING.tick);
-        assert_eq!(lease.renew_every(at(1100), &TIMING), TIMING.renew_every, "it may be unable to for long");
+        assert_eq!(
+            lease.renew_every(at(1100), &TIMING),
+            TIMING.renew_every,
+            "fast renewals stop after one lease period"
+        );
         lease.handle_grant(AllRules, grant(number, 3, Some(SECOND)), Epoch(3));
         assert_eq!(lease.renew_every(at(150), &TIMING), TIMING.renew_every);
     }
@@ -289,7 +301,7 @@ mod tests {
         lease.deduct_pause(Duration::from_millis(700));
         assert_eq!(lease.until(), at(5300));
         lease.handle_grant(AllRules, grant(second, 3, Some(SECOND)), Epoch(3));
-        assert_eq!(lease.until(), at(5400), "its renewal was sent before");
+        assert_eq!(lease.until(), at(5400), "the renewal was sent before the pause");
         let third = lease.renew(at(5200));
         lease.handle_grant(AllRules, grant(third, 3, Some(SECOND)), Epoch(3));
         assert_eq!(lease.until(), at(6200));

@@ -125,6 +125,21 @@ impl LogIndex {
         None
     }
 
+    /// Asserts in debug builds that the runs cover every position from the base to the tail.
+    pub(super) fn check_invariants(&self) {
+        debug_assert!(self.base.position <= self.last, "the base is after the tail: {self:?}");
+        debug_assert_eq!(
+            self.runs.first().map(|run| run.first),
+            (self.base.position < self.last).then(|| self.base.position.next()),
+            "the first run does not follow the base: {self:?}"
+        );
+        debug_assert!(self.runs.is_sorted_by(|a, b| a.first < b.first), "runs are out of order: {self:?}");
+        debug_assert!(
+            self.runs.last().is_none_or(|run| run.first <= self.last),
+            "a run starts after the tail: {self:?}"
+        );
+    }
+
     fn run_start(&self, position: Position) -> Position {
         let run = self.runs.iter().rev().find(|run| run.first <= position);
         run.map_or(self.base.position, |run| run.first)
@@ -177,7 +192,7 @@ mod tests {
                 assert_eq!(
                     short.stamp(Position(position)),
                     expected,
-                    "truncated at {at}, looked at {position}"
+                    "truncated at {at}, read at {position}"
                 );
             }
             let mut grown = short.clone();

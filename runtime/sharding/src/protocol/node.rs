@@ -5,13 +5,14 @@
 mod core;
 mod faults;
 mod holds;
-mod laggard;
 mod outbox;
 mod seals;
 mod stall;
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, NodeId, Position, ShardId, Tail, Term};
 
@@ -20,7 +21,6 @@ use super::record::{Record, SnapshotId, WriteSeq};
 use super::timing::Time;
 
 pub use self::core::NodeCore;
-pub use self::laggard::LaggingNode;
 pub use self::stall::Stall;
 pub use super::ranges::{AppendRange, FetchedRange, RetentionCutoff, SnapshotTransfer};
 
@@ -157,4 +157,16 @@ pub enum NodeCommand {
     Committed { shard: ShardEpoch, position: Position },
     /// Apply the log to the shard's durable state, up to `upto`.
     Apply { shard: ShardId, upto: Position },
+}
+
+/// A node whose replicas of some shards are lagging.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaggingNode {
+    pub node: NodeId,
+    /// The number of lagging shards.
+    pub shards: u32,
+    /// A sample of those shards.
+    pub sample: Vec<ShardId>,
+    /// The largest number of entries that one of the node's logs lacks, going by its acknowledgements.
+    pub lag_entries_max: u64,
 }

@@ -382,6 +382,25 @@ impl OwnerCore {
     pub fn is_serving(&self) -> bool {
         self.stage == OwnerStage::Serving
     }
+
+    /// Asserts the owner's invariants in debug builds.
+    pub(super) fn check_invariants<R: Rules>(&self, rules: R, log: &LogIndex) {
+        debug_assert!(self.is_serving() || self.commit == Position(0), "committed before serving: {self:?}");
+        for follower in &self.followers {
+            debug_assert!(follower.acked < follower.next, "acknowledged entries would be resent: {self:?}");
+            debug_assert!(follower.sent_commit <= self.commit, "the commit position decreased: {self:?}");
+        }
+        // The log never shrinks after the barrier, unless a disabled rule lets another epoch write to it.
+        let tail = log.tail().position;
+        debug_assert!(
+            self.barrier.max(self.commit) <= tail || rules.any_disabled(),
+            "the barrier or the commit position is after the tail {tail:?}: {self:?}"
+        );
+        debug_assert!(
+            self.followers.iter().all(|follower| follower.acked <= tail) || rules.any_disabled(),
+            "a follower has acknowledged entries after the tail {tail:?}: {self:?}"
+        );
+    }
 }
 
 #[cfg(test)]
@@ -423,7 +442,7 @@ mod tests {
         let late = context(Time(0) + Timing::DEFAULT.resend);
         out.clear();
         owner.tick(&late, &log, &mut out);
-        assert_eq!(sent(&out), (4, 3), "no entry: they may only be late");
+        assert_eq!(sent(&out), (4, 3), "the probe is empty, because the entries may only be delayed");
         out.clear();
         owner.handle_append_reply(
             &late,
@@ -432,6 +451,6 @@ mod tests {
             &log,
             &mut out,
         );
-        assert_eq!(sent(&out), (1, 3), "they were lost");
+        assert_eq!(sent(&out), (1, 3), "lost entries are resent");
     }
 }

@@ -113,6 +113,7 @@ impl ReplicaCore {
 
     /// Seals the shard (rule 7). The record is queued behind all pending writes.
     pub fn seal_at<R: Rules>(&mut self, cx: &StepContext<R>, epoch: Epoch, out: &mut Vec<ShardEffect>) {
+        debug_assert!(epoch > self.seal, "seal {epoch:?} is not newer than {:?}", self.seal);
         self.seal = epoch;
         self.commit = Position(0);
         if !cx.rules.holds(Rule::SealInQueue) {
@@ -334,12 +335,13 @@ impl ReplicaCore {
         cx: &StepContext<R>,
         from: NodeId,
         epoch: Epoch,
-        (base, snapshot): (Tail, SnapshotId),
+        base: Tail,
+        snapshot: SnapshotId,
         out: &mut Vec<ShardEffect>,
     ) -> bool {
         let admitted = self.admit(cx, from, epoch);
         if admitted && self.restoring.is_some() {
-            return self.restore_state(cx, (base, snapshot), out);
+            return self.restore_state(cx, base, snapshot, out);
         }
         let has_base = self.log.contains(base) && cx.rules.holds(Rule::SnapshotKeepsSuffix);
         let is_stale = base.position <= self.applied && cx.rules.holds(Rule::SnapshotKeepsSuffix);
@@ -352,7 +354,7 @@ impl ReplicaCore {
             }
             return admitted;
         }
-        self.replace(cx, (base, snapshot), out);
+        self.replace(cx, base, snapshot, out);
         true
     }
 
@@ -360,7 +362,8 @@ impl ReplicaCore {
     fn replace<R: Rules>(
         &mut self,
         cx: &StepContext<R>,
-        (base, snapshot): (Tail, SnapshotId),
+        base: Tail,
+        snapshot: SnapshotId,
         out: &mut Vec<ShardEffect>,
     ) {
         if !cx.rules.holds(Rule::SnapshotAtomic) {
@@ -432,5 +435,22 @@ impl ReplicaCore {
         }
         self.log.truncate(upto);
         out.push(ShardEffect::Write(Record::Truncate { shard: self.shard, base: self.log.base() }));
+    }
+
+    /// Asserts the replica's invariants in debug builds. They hold even if a rule is disabled.
+    pub(super) fn check_invariants(&self) {
+        self.log.check_invariants();
+        let tail = self.log.tail().position;
+        debug_assert!(self.durable_seal <= self.seal, "the durable seal is ahead of the seal: {self:?}");
+        debug_assert!(self.durable <= tail, "the durable position is after the tail: {self:?}");
+        debug_assert!(self.log.base().position <= self.applied, "unapplied entries were dropped: {self:?}");
+        debug_assert!(self.queued.is_sorted_by_key(|(seq, _)| *seq), "writes are out of order: {self:?}");
+        debug_assert!(
+            self.queued.last().is_none_or(|(_, write)| match *write {
+                QueuedWrite::Seal(epoch) => epoch <= self.seal,
+                QueuedWrite::Log(position) => position <= tail,
+            }),
+            "a queued write is ahead of the seal or the tail: {self:?}"
+        );
     }
 }

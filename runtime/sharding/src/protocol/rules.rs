@@ -229,6 +229,12 @@ impl Rule {
 pub trait Rules: Copy {
     /// Whether `rule` is enforced.
     fn holds(self, rule: Rule) -> bool;
+
+    /// Whether any rule is disabled. Assertions that depend on the rules are then waived, so that the test's
+    /// own checker finds the violation. This scans all rules, so call it only after a condition has failed.
+    fn any_disabled(self) -> bool {
+        Rule::ALL.iter().any(|rule| !self.holds(*rule))
+    }
 }
 
 /// Enforces every rule. Production builds use this.

@@ -388,7 +388,8 @@ impl ShardCore {
     pub fn install<R: Rules>(
         &mut self,
         cx: &StepContext<R>,
-        (from, epoch): (NodeId, Epoch),
+        from: NodeId,
+        epoch: Epoch,
         base: Tail,
         snapshot: SnapshotId,
         out: &mut Vec<ShardEffect>,
@@ -407,7 +408,7 @@ impl ShardCore {
             }
             owner.record_copy_progress(cx.now);
         }
-        let installed = self.replica.install(cx, from, epoch, (base, snapshot), out);
+        let installed = self.replica.install(cx, from, epoch, base, snapshot, out);
         if installed && let Some(source) = copying {
             out.retain(|effect| !matches!(effect, ShardEffect::AppendReply(to, _) if *to == from));
             self.fetch(source, epoch, out);
@@ -451,5 +452,28 @@ impl ShardCore {
                 owner.tick(cx, self.replica.log(), out)
             }
         }
+    }
+
+    /// Asserts the invariants of the shard, its replica and its owner. Call this after each step.
+    ///
+    /// Only debug builds check them, so that no message from a peer can stop a production node.
+    pub fn check_invariants<R: Rules>(&self, rules: R) {
+        self.replica.check_invariants();
+        let seal = self.replica.seal();
+        debug_assert!(
+            self.recovery_permit.is_none_or(|permit| permit.epoch == seal) || rules.any_disabled(),
+            "a recovery permit outlived its epoch: {self:?}"
+        );
+        let Some(owner) = &self.owner else { return };
+        owner.check_invariants(rules, self.replica.log());
+        debug_assert!(
+            self.replica.is_sealed_at(owner.epoch()) || rules.any_disabled(),
+            "the owner's epoch is not the durable seal: {self:?}"
+        );
+        debug_assert!(
+            matches!(owner.stage(), OwnerStage::Copying { .. }) == self.recovery_permit.is_some()
+                || rules.any_disabled(),
+            "an owner must hold its recovery permit exactly until it writes the barrier: {self:?}"
+        );
     }
 }

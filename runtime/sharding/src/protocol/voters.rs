@@ -54,7 +54,7 @@ mod tests {
         assert_eq!(ack_time(&three, &[3]), None);
         assert_eq!(ack_time(&three, &[1, 3]), Some(1));
         assert_eq!(ack_time(&three, &[1, 2, 3]), Some(2));
-        assert_eq!(ack_time(&[set([1, 2, 3, 4])], &[3, 4]), None, "half is no majority");
+        assert_eq!(ack_time(&[set([1, 2, 3, 4])], &[3, 4]), None, "half is not a majority");
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl RequestHistory {
             return forgotten;
         }
         match process.find(number) {
-            Ok(found) => RequestStatus::Executed(process.executed[found].1),
+            Ok(index) => RequestStatus::Executed(process.executed[index].1),
             Err(_) => RequestStatus::New,
         }
     }
@@ -128,7 +128,7 @@ impl ProcessHistory {
     /// Returns the previous position if the request was already recorded.
     fn insert(&mut self, number: u64, at: Position) -> Option<Position> {
         match self.find(number) {
-            Ok(found) => Some(std::mem::replace(&mut self.executed[found].1, at)),
+            Ok(index) => Some(std::mem::replace(&mut self.executed[index].1, at)),
             Err(index) => {
                 self.executed.insert(index, (number, at));
                 None
@@ -140,7 +140,7 @@ impl ProcessHistory {
     fn forget_below(&mut self, number: u64, forget: &mut impl FnMut(Position)) -> usize {
         self.known_from = self.known_from.max(number);
         let before = self.executed.len();
-        while let Some((_, at)) = self.executed.pop_front_if(|(found, _)| *found < number) {
+        while let Some((_, at)) = self.executed.pop_front_if(|(oldest, _)| *oldest < number) {
             forget(at);
         }
         before - self.executed.len()
@@ -181,14 +181,10 @@ mod tests {
         }
         history.shrink(100, |_| ());
         assert_eq!(history.status(retried), RequestStatus::Executed(Position(1)));
-        assert!(history.stored <= 2, "of what is over nothing stays");
+        assert!(history.stored <= 2, "finished requests are dropped");
         first.end(retried);
         assert_eq!(record(&mut history, first.begin(200_000), 100_000), [1]);
-        assert_eq!(
-            history.status(retried),
-            RequestStatus::Forgotten,
-            "an attempt that comes so late is not carried out"
-        );
+        assert_eq!(history.status(retried), RequestStatus::Forgotten, "a late attempt is not executed");
     }
 
     #[test]
@@ -209,12 +205,12 @@ mod tests {
         assert_eq!(
             history.status(slow),
             RequestStatus::Forgotten,
-            "it was not carried out, and nobody can tell"
+            "the request was not executed, but the history cannot know that"
         );
         assert_eq!(
             history.status(late),
             RequestStatus::Executed(Position(1)),
-            "another node's does not pay for it"
+            "another node's history is unaffected"
         );
         assert_eq!(history.status(busy.begin(1_000)), RequestStatus::New);
     }
@@ -232,7 +228,7 @@ mod tests {
         assert_eq!(history.processes.len(), PROCESSES_MAX);
         assert_eq!(history.status(retried), RequestStatus::Forgotten);
         assert_eq!(history.status(idle.begin(100)), RequestStatus::New);
-        assert_eq!(history.status(RequestId(9_999 << 64 | 3)), RequestStatus::New, "it counts from 0");
+        assert_eq!(history.status(RequestId(9_999 << 64 | 3)), RequestStatus::New, "numbering starts at 0");
     }
 
     #[derive(Clone, Debug)]
@@ -261,17 +257,17 @@ mod tests {
         fn no_request_executes_twice(steps in prop::collection::vec(step(), 1..400), room in 1usize..40) {
             let mut memory = RequestHistory::default();
             let mut processes: Vec<OpenRequests> = (0..3).map(OpenRequests::new).collect();
-            let mut taken: Vec<(usize, RequestId, bool)> = Vec::new();
+            let mut requests: Vec<(usize, RequestId, bool)> = Vec::new();
             let mut done = BTreeSet::new();
             let mut at = 0;
             for (now, step) in (1..).zip(steps) {
                 match step {
-                    HistoryAction::Begin(process) => taken.push((process, processes[process].begin(now * 3), true)),
-                    HistoryAction::Arrive(which) if !taken.is_empty() => {
-                        let (_, id, open) = taken[which % taken.len()];
+                    HistoryAction::Begin(process) => requests.push((process, processes[process].begin(now * 3), true)),
+                    HistoryAction::Arrive(index) if !requests.is_empty() => {
+                        let (_, id, open) = requests[index % requests.len()];
                         match memory.status(id) {
                             RequestStatus::New => {
-                                prop_assert!(done.insert(id), "{id:?} is carried out twice");
+                                prop_assert!(done.insert(id), "{id:?} is executed twice");
                                 at += 1;
                                 memory.record(id, Position(at), |_| ());
                                 memory.shrink(room, |_| ());
@@ -279,14 +275,14 @@ mod tests {
                             RequestStatus::Executed(_) => prop_assert!(done.contains(&id)),
                             // If the capacity covers all requests ever accepted, only finished ones are
                             // forgotten.
-                            RequestStatus::Forgotten => prop_assert!(!open || taken.len() > room),
+                            RequestStatus::Forgotten => prop_assert!(!open || requests.len() > room),
                         }
                     }
-                    HistoryAction::End(which) if !taken.is_empty() => {
-                        let which = which % taken.len();
-                        let (process, id, _) = taken[which];
+                    HistoryAction::End(index) if !requests.is_empty() => {
+                        let index = index % requests.len();
+                        let (process, id, _) = requests[index];
                         processes[process].end(id);
-                        taken[which].2 = false;
+                        requests[index].2 = false;
                     }
                     HistoryAction::Reopen => memory = RequestHistory::decode(&memory.encode()).unwrap(),
                     _ => {}

@@ -43,7 +43,7 @@ mod tests {
         let first = open.begin(1000);
         let second = open.begin(1000);
         assert_eq!((first.number(), second.number()), (1000, 1001));
-        assert!(second.open_from() <= first.number(), "the first is open");
+        assert!(second.open_from() <= first.number(), "the first request is open");
         open.end(first);
         let third = open.begin(900);
         assert_eq!(

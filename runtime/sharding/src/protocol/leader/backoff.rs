@@ -13,19 +13,19 @@ use super::running_move::RunningMove;
 
 /// The backoff after the first stall. It doubles with each further stall. It is shorter than the one-minute
 /// stall timeout, because the obstacle may be gone.
-const RETRY_FIRST: Duration = Duration::from_secs(10);
+const BACKOFF_INITIAL: Duration = Duration::from_secs(10);
 /// The maximum backoff, so that moves resume within minutes of a fix.
-const RETRY_MAX: Duration = Duration::from_secs(600);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
 /// The maximum backoff for a move that replaces a missing replica, because the shard's data is at risk in the
 /// meantime.
-const REPAIR_RETRY_MAX: Duration = Duration::from_secs(60);
+const REPAIR_BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// A move is reported after this many stalls, because a single one may be a fluke.
 const REPORT_AFTER_STALLS: u32 = 2;
 /// Maximum number of moves in a report.
-const REPORTED_MAX: usize = 64;
+const REPORTED_MOVES_MAX: usize = 64;
 /// A shard's backoff is reset after this long without a stall. This exceeds the maximum backoff plus the next
 /// attempt.
-const RESET_AFTER: Duration = Duration::from_secs(1_800);
+const BACKOFF_RESET_DELAY: Duration = Duration::from_secs(1_800);
 
 #[derive(Clone, Debug)]
 struct MoveBackoff {
@@ -38,9 +38,9 @@ struct MoveBackoff {
 
 impl MoveBackoff {
     fn delay(&self) -> Duration {
-        let doublings = self.stalls.saturating_sub(1).min(RETRY_MAX.as_secs().ilog2());
-        let longest = if self.reason.restores_replica() { REPAIR_RETRY_MAX } else { RETRY_MAX };
-        (RETRY_FIRST * (1 << doublings)).min(longest)
+        let doublings = self.stalls.saturating_sub(1).min(BACKOFF_MAX.as_secs().ilog2());
+        let longest = if self.reason.restores_replica() { REPAIR_BACKOFF_MAX } else { BACKOFF_MAX };
+        (BACKOFF_INITIAL * (1 << doublings)).min(longest)
     }
 }
 
@@ -91,13 +91,13 @@ impl MoveBackoffs {
 
     /// Drops old entries.
     pub(super) fn tick(&mut self, now: Time) {
-        self.shards.retain(|_, backoff| now.since(backoff.last) < RESET_AFTER);
+        self.shards.retain(|_, backoff| now.since(backoff.last) < BACKOFF_RESET_DELAY);
     }
 
     /// Returns the repeatedly stalled moves that are still needed, for reporting to operators.
     pub(super) fn report(&self, now: Time, is_needed: impl Fn(ShardId) -> bool) -> Vec<StalledMove> {
         let reported = self.shards.iter().filter(|(_, backoff)| backoff.stalls >= REPORT_AFTER_STALLS);
-        let reported = reported.filter(|(shard, _)| is_needed(**shard)).take(REPORTED_MAX);
+        let reported = reported.filter(|(shard, _)| is_needed(**shard)).take(REPORTED_MOVES_MAX);
         reported
             .map(|(shard, backoff)| StalledMove {
                 shard: *shard,

@@ -82,7 +82,7 @@ mod tests {
         cooldowns.record_move(ShardId(8), Time(0) + Duration::from_secs(10));
         assert!(
             cooldowns.active(Time(1), cool_down).is_empty(),
-            "by the same weights, what was begun is finished"
+            "a rebalance continues while the weights are unchanged"
         );
         cooldowns.handle_new_weights();
         let after = |cooldowns: &mut Cooldowns, seconds| {

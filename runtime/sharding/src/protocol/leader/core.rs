@@ -51,7 +51,7 @@ impl<R: Rules> LeaderCore<R> {
     ) {
         let event = match event {
             LeaderEvent::Elected { term, at } => {
-                self.leading = Some(LeaderTerm::new(&self.config, now, (term, at), control));
+                self.leading = Some(LeaderTerm::new(&self.config, now, term, at, control));
                 LeaderEvent::Tick
             }
             LeaderEvent::Deposed => {

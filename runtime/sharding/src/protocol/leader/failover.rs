@@ -182,9 +182,9 @@ impl<'a> ShardFailover<'a> {
             pending == Some(owner) || self.committed.iter().any(|replica| replica.node == owner)
         };
         candidates.sort_by_key(|(owner, _)| (was_stuck(*owner), !has_log(*owner), is_last_resort(*owner)));
-        let found = candidates.into_iter().find(|(owner, replicas)| is_viable(*owner, replicas));
+        let viable = candidates.into_iter().find(|(owner, replicas)| is_viable(*owner, replicas));
         let change = |(owner, replicas)| Change { shard: self.shard, base: self.base, owner, replicas };
-        found.map(change).or(shrunk)
+        viable.map(change).or(shrunk)
     }
 
     /// Returns the change that shrinks the shard to its surviving replicas. A stuck owner is eligible,
@@ -299,10 +299,7 @@ mod tests {
             now = now + second * 6;
             retries.expire(now, &timing);
         }
-        assert!(
-            !retries.may_retry(shard, now, &timing),
-            "what does not succeed is tried at growing intervals"
-        );
+        assert!(!retries.may_retry(shard, now, &timing), "failed proposals are retried with backoff");
     }
 
     #[test]

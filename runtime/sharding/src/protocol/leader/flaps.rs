@@ -134,7 +134,7 @@ impl FlapDetector {
         rule: FlapRule,
         timing: &Timing,
     ) -> Vec<(NodeId, u32)> {
-        let mut found = Vec::new();
+        let mut flapping = Vec::new();
         for (node, record) in &mut self.members {
             while record.outages.front().is_some_and(|start| now.since(*start) >= rule.window) {
                 record.outages.pop_front();
@@ -143,11 +143,11 @@ impl FlapDetector {
             let recently_requested =
                 record.requested_at.is_some_and(|requested_at| now.since(requested_at) < timing.retry);
             if rule.limit > 0 && count > rule.limit && !recently_requested {
-                found.push((*node, count));
+                flapping.push((*node, count));
             }
         }
-        found.sort_by_key(|(node, count)| (std::cmp::Reverse(*count), *node));
-        found
+        flapping.sort_by_key(|(node, count)| (std::cmp::Reverse(*count), *node));
+        flapping
     }
 
     /// Records that a quarantine was requested.
@@ -202,8 +202,10 @@ mod tests {
 
         fn count(&mut self) -> u32 {
             let rule = FlapRule { limit: 1, ..FlapRule::DEFAULT };
-            let found = self.flaps.flapping_nodes(self.now, rule, &TIMING);
-            found.first().map_or_else(|| self.flaps.members[&NODE].outages.len() as u32, |(_, count)| *count)
+            let flapping = self.flaps.flapping_nodes(self.now, rule, &TIMING);
+            flapping
+                .first()
+                .map_or_else(|| self.flaps.members[&NODE].outages.len() as u32, |(_, count)| *count)
         }
     }
 
@@ -247,13 +249,13 @@ mod tests {
         fixture.has_quorum = true;
         fixture.advance(500);
         fixture.renew(1);
-        assert_eq!(fixture.count(), 0, "no quorum heard it");
+        assert_eq!(fixture.count(), 0, "the leader had no quorum");
         // The leader is suspended, and sees all members as unreachable when it resumes.
         fixture.now = fixture.now + Duration::from_secs(60);
         fixture.unreachable = true;
         fixture.advance(500);
         fixture.renew(1);
-        assert_eq!(fixture.count(), 0, "it was asleep");
+        assert_eq!(fixture.count(), 0, "the leader was paused");
     }
 
     #[test]
@@ -269,11 +271,11 @@ mod tests {
         fixture.flaps.record_request(fixture.now, NODE);
         assert_eq!(flapping(&mut fixture), []);
         fixture.advance(TIMING.retry.as_millis() as u64);
-        assert_eq!(flapping(&mut fixture), [(NODE, 4)], "it was not written");
+        assert_eq!(flapping(&mut fixture), [(NODE, 4)], "the quarantine was not written");
         let off = FlapRule { limit: 0, ..FlapRule::DEFAULT };
         assert_eq!(fixture.flaps.flapping_nodes(fixture.now, off, &TIMING), []);
         fixture.now = fixture.now + FlapRule::DEFAULT.window;
-        assert_eq!(flapping(&mut fixture), [], "that is long ago");
+        assert_eq!(flapping(&mut fixture), [], "the outages have left the window");
         fixture.renew(6);
         fixture.flaps.reset(NODE);
         assert_eq!(fixture.count(), 0);

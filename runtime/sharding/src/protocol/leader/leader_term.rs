@@ -9,7 +9,7 @@ mod quarantine;
 
 use std::collections::BTreeMap;
 
-use crate::ids::{DiskId, Epoch, NodeId, Replica, ShardId, Tail, Term};
+use crate::ids::{Epoch, NodeId, Replica, ShardId, Tail, Term};
 use crate::plan::{Member, Reason};
 
 use super::super::control::ShardControl;
@@ -106,7 +106,8 @@ impl LeaderTerm {
     pub(super) fn new<R: Rules>(
         config: &LeaderConfig<R>,
         now: Time,
-        (term, elected): (Term, Time),
+        term: Term,
+        elected_at: Time,
         control: &ShardControl,
     ) -> LeaderTerm {
         let mut rounds = Rounds::default();
@@ -115,7 +116,7 @@ impl LeaderTerm {
         }
         LeaderTerm {
             term,
-            grantor: LeaseGrantor::new(now, elected, config.bound, &config.settings.timing),
+            grantor: LeaseGrantor::new(now, elected_at, config.bound, &config.settings.timing),
             nodes: NodeTracker::new(now),
             flaps: FlapDetector::new(now),
             rounds,
@@ -163,6 +164,21 @@ impl LeaderTerm {
         }
         self.issue_writes(config, now, control, commands);
         self.out.flush(commands);
+        self.check_invariants();
+    }
+
+    /// Asserts the leader's invariants in debug builds. This runs on every message, so it does not scan the
+    /// shards. [`Self::queue_commit`] checks each commit instead.
+    fn check_invariants(&self) {
+        let writes = &self.writes;
+        debug_assert!(
+            writes.ready.is_empty() || !writes.commits.is_empty(),
+            "a commit is ready, but none is being written: {writes:?}"
+        );
+        debug_assert!(
+            writes.proposal.is_none_or(|(write_id, _)| !writes.commits.contains_key(&write_id)),
+            "a proposal and a commit share a write ID: {writes:?}"
+        );
     }
 
     pub(super) fn handle_new_weights(&mut self) {
@@ -222,14 +238,16 @@ impl LeaderTerm {
                 if self.nodes.accept_boot(from, boot) {
                     self.nodes.record_renewal(from, now, disk);
                     self.flaps.record_renewal(now, from, boot, self.nodes.restarted_gracefully(from));
-                    self.grant(config, now, control, from, (boot, number), commands);
+                    if let Some(grant) = self.grant(config, now, control, from, boot, number) {
+                        commands.push(LeaderCommand::Send { to: from, message: grant });
+                    }
                 }
             }
             ToLeader::SealAck { boot, disk, number, through, tails } => {
                 if !self.nodes.accept_boot(from, boot) {
                     return;
                 }
-                self.handle_seal_ack(config, now, control, (from, disk), (through, tails));
+                self.handle_seal_ack(config, now, control, Replica { node: from, disk }, through, tails);
                 let current = control.newest_proposal();
                 let verdict =
                     if through < current { SealVerdict::Behind { current } } else { SealVerdict::Ok };
@@ -277,13 +295,14 @@ impl LeaderTerm {
         config: &LeaderConfig<R>,
         now: Time,
         control: &ShardControl,
-        (node, disk): (NodeId, DiskId),
-        (through, tails): (Epoch, Vec<(ShardEpoch, Tail)>),
+        from: Replica,
+        through: Epoch,
+        tails: Vec<(ShardEpoch, Tail)>,
     ) {
         for (at, tail) in &tails {
-            self.rounds.record_seal(*at, Seal { replica: Replica { node, disk }, tail: *tail });
+            self.rounds.record_seal(*at, Seal { replica: from, tail: *tail });
         }
-        if self.nodes.record_seal(node, through) {
+        if self.nodes.record_seal(from.node, through) {
             self.start_recoveries(config, now, control);
             self.retry_blocked_commits(config, now, control);
         }
@@ -365,6 +384,7 @@ impl LeaderTerm {
 
     fn queue_commit(&mut self, at: ShardEpoch) {
         if let Some(round) = self.rounds.get_mut(at).filter(|round| !round.committing) {
+            debug_assert!(round.confirmed, "{at:?} is committed before its owner has confirmed: {round:?}");
             round.committing = true;
             self.writes.ready.entry(at.epoch).or_default().push(at.shard);
         }

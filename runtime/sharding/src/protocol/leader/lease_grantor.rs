@@ -111,7 +111,7 @@ impl LeaseGrantor {
     /// Returns the bound to write to the control log now, in milliseconds, if it needs to change.
     pub(super) fn bound_to_write<R: Rules>(&mut self, rules: R, now: Time, timing: &Timing) -> Option<u32> {
         let needed = LeaseBound::needed(timing);
-        let wanted = match self.bound.ms() {
+        let new_bound = match self.bound.ms() {
             // The bound must also cover leases that were granted without a length.
             None => needed.max(LeaseBound::needed(&implicit_timing(timing))),
             Some(ms) => {
@@ -124,7 +124,7 @@ impl LeaseGrantor {
             return None;
         }
         self.requested_at = Some(now);
-        Some(wanted)
+        Some(new_bound)
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(
             (fixture.bound_to_write(10), fixture.bound_to_write(20)),
             (Some(15_300), None),
-            "it asks once in a while"
+            "the write is retried only after a timeout"
         );
         assert_eq!(fixture.bound_to_write(2010), Some(15_300));
         fixture.grantor.set_bound(at(2020), bound(15_300));
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn bound_is_lowered_after_leases_expire() {
         let mut fixture = GrantorFixture::new(bound(15_300), 1000);
-        assert_eq!(fixture.lease(10), Some((Some(1000), 1000)), "but grants at once");
+        assert_eq!(fixture.lease(10), Some((Some(1000), 1000)), "shorter leases are granted immediately");
         assert_eq!(fixture.bound_to_write(15_605), None);
         assert!(!fixture.grantor.earlier_leases_expired(at(15_605)));
         assert!(fixture.grantor.earlier_leases_expired(at(15_606)));

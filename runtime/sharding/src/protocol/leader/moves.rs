@@ -28,11 +28,11 @@ const LEARN_RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of concurrent moves across all nodes. This limits how many shards are held at once, and how
 /// much a scan has to examine.
-const RUNNING_MAX: usize = 256;
+const RUNNING_MOVES_MAX: usize = 256;
 
 /// Maximum number of queued moves examined when a slot frees up. This limits the leader's time when thousands
 /// are queued.
-const EXAMINED_MAX: usize = 1_024;
+const EXAMINED_MOVES_MAX: usize = 1_024;
 
 /// The running and queued planned moves.
 #[derive(Clone, Debug, Default)]
@@ -77,7 +77,7 @@ impl MoveScheduler {
         for node in self.running.values().flat_map(RunningMove::busy_nodes) {
             *busy.entry(node).or_default() += 1;
         }
-        let examined = self.waiting.len().min(EXAMINED_MAX);
+        let examined = self.waiting.len().min(EXAMINED_MOVES_MAX);
         let rest = self.waiting.split_off(examined);
         for waiting in std::mem::take(&mut self.waiting) {
             let change = &waiting.change;
@@ -89,7 +89,7 @@ impl MoveScheduler {
             let Some(planned) = RunningMove::new(now, control, &waiting) else { continue };
             let has_slot = |node: NodeId| busy.get(&node).is_none_or(|count| *count < per_node);
             let may_start = self.backoffs.may_start(now, change.shard);
-            if may_start && self.running.len() < RUNNING_MAX && planned.busy_nodes().all(has_slot) {
+            if may_start && self.running.len() < RUNNING_MOVES_MAX && planned.busy_nodes().all(has_slot) {
                 planned.busy_nodes().for_each(|node| *busy.entry(node).or_default() += 1);
                 send_learn(control, change, out);
                 self.running.insert(change.shard, planned);
@@ -234,7 +234,7 @@ impl MoveScheduler {
                 MovePhase::Learning { .. } if now.since(planned.last_progress) >= STALL_TIMEOUT => {
                     stalled.push(*shard)
                 }
-                MovePhase::Learning { requested_at: asked } if now.since(asked) >= LEARN_RESEND_INTERVAL => {
+                MovePhase::Learning { requested_at } if now.since(requested_at) >= LEARN_RESEND_INTERVAL => {
                     planned.phase = MovePhase::Learning { requested_at: now };
                     send_learn(control, &planned.change, out);
                 }

@@ -72,8 +72,8 @@ impl RunningMove {
 
     /// Whether a new replica is waiting for the owner to send its next snapshot.
     pub(super) fn is_queued(&self) -> bool {
-        let LearnProgress { sent_bytes, total_bytes: whole_bytes, reached, .. } = self.progress;
-        !self.gains.is_empty() && reached == Position(0) && (sent_bytes == 0 || sent_bytes == whole_bytes)
+        let LearnProgress { sent_bytes, total_bytes, reached, .. } = self.progress;
+        !self.gains.is_empty() && reached == Position(0) && (sent_bytes == 0 || sent_bytes == total_bytes)
     }
 
     pub(super) fn status(&self, now: Time) -> MoveStatus {

@@ -1,9 +1,5 @@
 //! The node core. It dispatches each event to the affected shards and collects their effects.
 
-mod disk_space;
-mod laggards;
-mod renewal;
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +21,10 @@ use super::holds::Holds;
 use super::outbox::{NodeOutbox, send, send_confirms, split};
 use super::seals::SealReports;
 use super::stall::StallDetector;
-use super::{ChangedShards, NodeCommand, NodeEvent};
+use super::{ChangedShards, LaggingNode, NodeCommand, NodeEvent, Stall};
+
+/// Maximum number of lagging shards listed per node. Any others are only counted.
+const LAGGING_SAMPLE_MAX: usize = 8;
 
 /// The write-ahead log writes that are in flight.
 #[derive(Clone, Debug, Default)]
@@ -158,9 +157,8 @@ impl<R: Rules> NodeCore<R> {
                 self.report_held(held, commands);
             }
             NodeEvent::SnapshotArrived { from, shard, base, snapshot } => {
-                let from = (from, shard.epoch);
                 self.step_shard(now, shard.shard, |core, cx, out| {
-                    core.install(cx, from, base, snapshot, out)
+                    core.install(cx, from, shard.epoch, base, snapshot, out)
                 });
             }
             NodeEvent::SnapshotSent { to, shard, transfer } => {
@@ -181,6 +179,22 @@ impl<R: Rules> NodeCore<R> {
             NodeEvent::Tick => self.tick(now, commands),
         }
         self.flush(now, control, commands);
+        self.check_invariants();
+    }
+
+    /// Asserts the node's invariants in debug builds. [`Self::step_shard`] checks those of the shards.
+    fn check_invariants(&self) {
+        debug_assert!(
+            self.writes.queue.back().is_none_or(|(seq, _)| *seq <= self.writes.last),
+            "a shard is waiting for a write that was not issued: {:?}",
+            self.writes
+        );
+        debug_assert!(
+            self.reports.seals.sealed_through() <= self.applied_proposal,
+            "seals are reported for a proposal after {:?}, the newest applied one",
+            self.applied_proposal
+        );
+        self.lease.check_invariants(self.applied_proposal);
     }
 
     /// Whether the reply to a call from this epoch may be sent (rule 18). The lease must be valid, and the
@@ -221,6 +235,7 @@ impl<R: Rules> NodeCore<R> {
         let Some(core) = self.shards.get_mut(shard.index()) else { return T::default() };
         let mut effects = Vec::new();
         let result = step(core, &cx, &mut effects);
+        core.check_invariants(self.rules);
         if core.is_busy() {
             self.reports.busy.insert(shard);
         } else {
@@ -402,6 +417,104 @@ impl<R: Rules> NodeCore<R> {
         if !expired.is_empty() {
             self.outbox.push(NodeCommand::Resume { shards: expired });
         }
+    }
+
+    fn renew_if_due(&mut self, now: Time, commands: &mut Vec<NodeCommand>) {
+        let interval = self.lease.renew_every(now, &self.timing);
+        if self.last_renewal.is_none_or(|last| now.since(last) >= interval) {
+            self.renew(now, commands);
+        }
+    }
+
+    /// Returns the reason why this node is not renewing its lease, if it is stalled.
+    pub fn stall(&self, now: Time) -> Option<Stall> {
+        self.stalls.check(now, &self.timing).filter(|_| self.rules.holds(Rule::RenewWithProgress))
+    }
+
+    /// Asks the leader, if one is known, to extend the lease. A stalled node does not renew.
+    fn renew(&mut self, now: Time, commands: &mut Vec<NodeCommand>) {
+        let Some((leader, _)) = self.leader else { return };
+        if self.stall(now).is_some() {
+            return;
+        }
+        self.last_renewal = Some(now);
+        let number = self.lease.renew(now);
+        let renew = ToLeader::Renew { boot: self.boot, disk: self.me.disk, number };
+        send(commands, leader, PeerMessage::ToLeader(renew));
+        if self.reports.leaving {
+            send(commands, leader, PeerMessage::ToLeader(ToLeader::Leaving { boot: self.boot }));
+        }
+        self.report_space(leader, number, commands);
+    }
+
+    fn handle_grant(&mut self, now: Time, grant: LeaseGrant) {
+        if grant.boot == self.boot && grant.proposal > self.applied_proposal {
+            self.stalls.grant_blocked(now, grant.proposal);
+        }
+        if self.lease.handle_grant(self.rules, grant, self.applied_proposal) {
+            self.outbox.push(NodeCommand::LeaseUntil(self.lease.until()));
+        }
+    }
+
+    /// Shortens the lease by the length of a machine pause, because the leader's clock kept running.
+    fn handle_pause(&mut self, now: Time, span: Duration, commands: &mut Vec<NodeCommand>) {
+        if self.rules.holds(Rule::WallClockEndsLease) {
+            self.lease.deduct_pause(span);
+            self.outbox.push(NodeCommand::LeaseUntil(self.lease.until()));
+        }
+        self.renew(now, commands);
+    }
+
+    /// Records the disk space status. A change is reported to the leader immediately, with a renewal.
+    fn update_space(&mut self, now: Time, space: DiskState, commands: &mut Vec<NodeCommand>) {
+        if self.reports.space.unwrap_or_default() != space {
+            self.reports.space = Some(space);
+            self.renew(now, commands);
+        }
+    }
+
+    /// Sends the disk space status with a renewal, once the disk has been full in this boot. Until then, no
+    /// leader considers it full.
+    fn report_space(&self, leader: NodeId, number: u64, commands: &mut Vec<NodeCommand>) {
+        if let Some(space) = self.reports.space {
+            let space = ToLeader::Space { boot: self.boot, number, space };
+            send(commands, leader, PeerMessage::ToLeader(space));
+        }
+    }
+
+    /// Abandons shards whose calls have made writes that cannot be logged.
+    fn abandon(&mut self, now: Time, control: &ShardControl, shards: &[ShardEpoch]) {
+        let me = self.me.node;
+        for ShardEpoch { shard, epoch } in shards.iter().copied() {
+            let row = control.row(shard);
+            let lost = self.step_shard(now, shard, |core, cx, out| {
+                core.abandon(cx, epoch, out);
+                core.lost_epoch(&row, me).is_some()
+            });
+            self.reports.faults.set_lost(shard, lost);
+        }
+    }
+
+    /// Returns the nodes that have lagging replicas of shards owned by this node.
+    pub fn laggards(&self) -> Vec<LaggingNode> {
+        let mut laggards: BTreeMap<NodeId, LaggingNode> = BTreeMap::new();
+        for (index, shard) in self.shards.iter().enumerate() {
+            let Some(owner) = shard.owner() else { continue };
+            for (node, entries) in owner.lagging(shard.replica().log()) {
+                let laggard = laggards.entry(node).or_insert_with(|| LaggingNode {
+                    node,
+                    shards: 0,
+                    sample: Vec::new(),
+                    lag_entries_max: 0,
+                });
+                laggard.shards += 1;
+                laggard.lag_entries_max = laggard.lag_entries_max.max(entries);
+                if laggard.sample.len() < LAGGING_SAMPLE_MAX {
+                    laggard.sample.push(ShardId(index as u32));
+                }
+            }
+        }
+        laggards.into_values().collect()
     }
 
     fn report_held(&mut self, held: Vec<ShardEpoch>, commands: &mut Vec<NodeCommand>) {

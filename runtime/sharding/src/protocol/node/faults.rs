@@ -83,8 +83,8 @@ mod tests {
         assert!(!faults.is_stuck(&owner, Time(0), &timing));
         assert!(faults.is_stuck(&owner, after(1), &timing));
         faults.record_reply(source, after(1));
-        assert!(!faults.is_stuck(&owner, after(1), &timing), "it is slow");
-        assert!(faults.is_stuck(&owner, after(2), &timing), "it has fallen silent");
+        assert!(!faults.is_stuck(&owner, after(1), &timing), "the replica is slow but responsive");
+        assert!(faults.is_stuck(&owner, after(2), &timing), "the replica has stopped replying");
         faults.record_reply(source, after(SLOW_FACTOR));
         assert!(faults.is_stuck(&owner, after(SLOW_FACTOR), &timing), "too slow");
     }

@@ -39,6 +39,11 @@ impl SealReports {
         }
     }
 
+    /// Returns the proposal up to which every changed shard is durably sealed.
+    pub(super) fn sealed_through(&self) -> Epoch {
+        self.through
+    }
+
     /// Schedules a report of the shard's tail, now that its newest seal is durable.
     pub(super) fn schedule(&mut self, shard: ShardId) {
         self.tails.insert(shard);

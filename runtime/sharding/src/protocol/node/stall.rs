@@ -12,11 +12,11 @@ use super::super::timing::{Time, Timing};
 
 /// How long a grant may wait for its proposal to be applied. The node cannot use the grant in the meantime,
 /// so this only has to cover the usual catch-up after a restart.
-const APPLY_STALL: Duration = Duration::from_secs(3);
+const APPLY_STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the disk may go without completing a pending write. A busy disk can take seconds for one
 /// fdatasync, and the node keeps serving in the meantime.
-const DISK_STALL: Duration = Duration::from_secs(5);
+const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a node cannot make progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,10 +72,12 @@ impl StallDetector {
     /// operator expects pauses of that length.
     pub(super) fn check(&self, now: Time, timing: &Timing) -> Option<Stall> {
         let exceeds = |since: Time, limit: Duration| now.since(since) >= limit.max(timing.lease);
-        if self.disk.is_some_and(|since| exceeds(since, DISK_STALL)) {
+        if self.disk.is_some_and(|since| exceeds(since, DISK_STALL_TIMEOUT)) {
             return Some(Stall::Disk);
         }
-        self.proposal.is_some_and(|(_, since)| exceeds(since, APPLY_STALL)).then_some(Stall::ControlLog)
+        self.proposal
+            .is_some_and(|(_, since)| exceeds(since, APPLY_STALL_TIMEOUT))
+            .then_some(Stall::ControlLog)
     }
 }
 

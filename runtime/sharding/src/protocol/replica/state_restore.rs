@@ -94,7 +94,8 @@ impl ReplicaCore {
     pub(super) fn restore_state<R: Rules>(
         &mut self,
         cx: &StepContext<R>,
-        (base, snapshot): (Tail, SnapshotId),
+        base: Tail,
+        snapshot: SnapshotId,
         out: &mut Vec<ShardEffect>,
     ) -> bool {
         if base.position < self.log.base().position {
@@ -104,7 +105,7 @@ impl ReplicaCore {
             return false;
         }
         if !self.log.contains(base) {
-            self.replace(cx, (base, snapshot), out);
+            self.replace(cx, base, snapshot, out);
             return true;
         }
         out.push(ShardEffect::Write(Record::Restore { shard: self.shard, base, snapshot }));

@@ -103,7 +103,10 @@ mod tests {
         assert_eq!(out, [ShardEffect::SendSnapshot(NodeId(2), AT.epoch)]);
         assert!(!is_ready_for_handover(&mut core, Time(0)));
         core.handle_fetch(&context(Time(0) + STATE_REQUEST_INTERVAL), NodeId(2), &fetch, &mut out);
-        assert!(!is_ready_for_handover(&mut core, Time(0) + STATE_REQUEST_INTERVAL * 2), "it goes on asking");
+        assert!(
+            !is_ready_for_handover(&mut core, Time(0) + STATE_REQUEST_INTERVAL * 2),
+            "the replica is still requesting the state"
+        );
         let later = Time(0) + STATE_REQUEST_INTERVAL * 3 + Duration::from_secs(1);
         assert!(is_ready_for_handover(&mut core, later));
     }

@@ -18,26 +18,26 @@ impl LeaderTerm {
         self.grantor.set_bound(now, bound);
     }
 
-    /// Grants a lease if a quorum has recently acknowledged this leader (rules 16 and 17).
+    /// Grants a lease if a quorum has recently acknowledged this leader (rules 16 and 17). Returns the
+    /// reply to the renewal.
     pub(super) fn grant<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
         now: Time,
         control: &ShardControl,
         from: NodeId,
-        (boot, number): (Boot, u64),
-        commands: &mut Vec<LeaderCommand>,
-    ) {
+        boot: Boot,
+        number: u64,
+    ) -> Option<FromLeader> {
         let lease = self.grantor.lease(config.rules, now, &config.settings.timing);
-        let Some(lease) = lease.filter(|_| config.is_member(from)) else { return };
+        let lease = lease.filter(|_| config.is_member(from))?;
         let proposal = control.newest_proposal();
         self.nodes.record_grant(from, now, proposal, lease.at_most);
         let ms = |lease: Duration| u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
-        let grant = match lease.stated.map(ms) {
+        Some(match lease.stated.map(ms) {
             Some(lease_ms) => FromLeader::GrantWithLength { boot, number, proposal, lease_ms },
             None => FromLeader::Grant { boot, number, proposal },
-        };
-        commands.push(LeaderCommand::Send { to: from, message: grant });
+        })
     }
 
     /// Whether the old owner has sealed `epoch` or a newer one, or its lease has certainly expired (rule 17).

@@ -81,8 +81,7 @@ impl LeaderTerm {
     ) -> Result<PlanPreview, PlanRejection> {
         let settings = config.settings.plan;
         let cooling_down = self.cooldowns.active(now, config.settings.timing.cool_down);
-        let (preview, saved) =
-            self.build_preview(config, now, control, request, (&settings, &cooling_down))?;
+        let (preview, saved) = self.build_preview(config, now, control, request, &settings, &cooling_down)?;
         self.manual_plans.save(saved);
         Ok(preview)
     }
@@ -117,7 +116,8 @@ impl LeaderTerm {
                     now,
                     control,
                     &PreviewRequest::default(),
-                    (&settings, &BTreeSet::new()),
+                    &settings,
+                    &BTreeSet::new(),
                 )?
                 .1
             }
@@ -137,7 +137,8 @@ impl LeaderTerm {
         now: Time,
         control: &ShardControl,
         request: &PreviewRequest,
-        (settings, cooling_down): (&PlanSettings, &BTreeSet<ShardId>),
+        settings: &PlanSettings,
+        cooling_down: &BTreeSet<ShardId>,
     ) -> Result<(PlanPreview, SavedPlan), PlanRejection> {
         let mut members = self.effective_members(config, now);
         for node in &request.without {

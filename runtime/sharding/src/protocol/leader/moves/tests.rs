@@ -99,7 +99,7 @@ fn move_without_progress_is_aborted() {
     }
     let remaining: Vec<_> =
         moves.status(second(540)).iter().map(|status| (status.shard.0, status.bytes_remaining())).collect();
-    assert_eq!(remaining, [(0, 100)], "the other has come no further");
+    assert_eq!(remaining, [(0, 100)], "the other move has made no progress");
     assert_eq!(moves.counters().totals().stalled, 1);
     moves.tick(second(59 * 9 + 60), &TIMING, &control, &mut out);
     assert_eq!(moves.counters().totals().stalled, 2);
@@ -187,10 +187,10 @@ fn committed_and_superseded_moves_end() {
     }
     let due = moves.take_due(second(1), &TIMING);
     assert_eq!(due.len(), 2);
-    assert!(moves.take_due(second(1), &TIMING).is_empty(), "each is proposed once");
+    assert!(moves.take_due(second(1), &TIMING).is_empty(), "each move is proposed once");
     control.apply_propose(2, &due);
     assert_eq!(moves.handle_applied(&control, ShardId(0)), None);
-    assert_eq!(moves.changes().count(), 2, "it is on its way");
+    assert_eq!(moves.changes().count(), 2, "the proposal is in flight");
     control.apply_commit(Term(1), Term(1), Epoch(2), &[ShardId(0)]);
     assert_eq!(moves.handle_applied(&control, ShardId(0)), Some(Reason::LevelsReplicas));
     assert_eq!(moves.counters().totals().done, 1);
@@ -206,7 +206,7 @@ fn unwritten_proposal_aborts_move() {
     let (mut moves, mut out) = start_moves(&control);
     moves.handle_caught_up(second(1), &control, at(&control, 0), &mut out);
     moves.tick(second(2), &TIMING, &control, &mut out);
-    assert_eq!(moves.take_due(second(2), &TIMING).len(), 1, "holding is a courtesy");
+    assert_eq!(moves.take_due(second(2), &TIMING).len(), 1, "the hold is best effort");
     moves.tick(second(2) + TIMING.retry * 2, &TIMING, &control, &mut out);
     assert_eq!(moves.counters().totals().stalled, 1);
 }
