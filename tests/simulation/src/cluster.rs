@@ -10,12 +10,14 @@ mod oracle;
 mod queue;
 mod raft;
 mod retries;
+mod scripted;
 mod shell;
 mod simulation;
 mod tolerance;
 mod voters;
 
 pub use oracle::Violation;
+pub use scripted::ScriptedCluster;
 pub use simulation::ClusterSimulation;
 pub use tolerance::{Coverage, run_failures};
 

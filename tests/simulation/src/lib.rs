@@ -5,6 +5,7 @@
 //! - [`rules`]: selects the protocol rule to disable, if any.
 //! - [`random`]: derives all randomness from one seed.
 //! - [`cluster`]: whole clusters of cores on seeded schedules, with a fake network, disks and control log.
+//!   [`cluster::ScriptedCluster`] runs the handover scenarios in `scenarios/`, which read as text.
 //! - [`model`]: explores every schedule of one shard in small configurations.
 //! - [`tasks`]: the tasks that run calls on one shard.
 //! - [`deadlines`]: forwarded calls that are delayed past their deadlines.

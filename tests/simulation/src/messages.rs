@@ -111,8 +111,7 @@ impl MessageSimulation {
         let Some((number, message)) = inbox::next(self.rules, &log.state().rows, &key)? else {
             return Ok(false);
         };
-        let changed =
-            inbox::record_attempt(&log.state().rows, (&key, number, &message), (run, None), self.now)?;
+        let changed = inbox::record_attempt(&log.state().rows, &key, number, &message, run, None, self.now)?;
         let from = message.from.context(OWN_ROWS)?.1.parse()?;
         let finished = Some(TrackedMessage { number: message.method.parse()?, from, to })
             .filter(|_| changed.pending_delta < 0);
@@ -223,7 +222,7 @@ impl MessageSimulation {
         let required = self.sender.state().messages.iter().copied().filter(is_required).collect();
         let finished: Vec<TrackedMessage> =
             self.receivers.iter().flat_map(|log| log.state().messages.clone()).collect();
-        let violation = shards::find_violation(&finished, (&required, &self.optional), |message| {
+        let violation = shards::find_violation(&finished, &required, &self.optional, |message| {
             message.number > self.last_before_move
         });
         violation.map_or(Ok(()), |description| Err(anyhow!(description)))

@@ -10,6 +10,7 @@ use shardloom_objects::messages::{InboxMessage, PENDING};
 use shardloom_objects::{Write, inbox};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::instances::{InstanceMemory, Reusability};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
@@ -23,7 +24,7 @@ const STEPS: usize = 300;
 /// The shard that the calls write to.
 const WRITE_SHARD: ShardId = ShardId(1);
 /// Another shard on which the instance runs.
-const OTHER_SHARD: (ShardId, Epoch) = (ShardId(2), Epoch(1));
+const OTHER_SHARD: ShardEpoch = ShardEpoch { shard: ShardId(2), epoch: Epoch(1) };
 
 /// Runs one seed. Fails if a message is overwritten, or a caller observes a write that is later lost.
 pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
@@ -63,7 +64,7 @@ pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
                 let Some((seen_epoch, entry)) = seen else { continue };
                 let is_in_log = log.iter().any(|(number, _)| *number == entry);
                 let memory = InstanceMemory {
-                    source: (WRITE_SHARD, seen_epoch),
+                    source: ShardEpoch { shard: WRITE_SHARD, epoch: seen_epoch },
                     is_committed: is_in_log && entry <= committed,
                     is_epoch_over: seen_epoch != epoch,
                 };

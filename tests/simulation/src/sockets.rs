@@ -109,7 +109,7 @@ impl SocketSimulation {
         if self.count_close_reports(message.socket)? > 0 {
             return Err(Violation(format!("a message of socket {at} is carried out after its end")));
         }
-        let mut batch = sockets::watch(self.rules, rows, (KEY, message), ("left", 0))?;
+        let mut batch = sockets::watch(self.rules, rows, KEY, message, "left", 0)?;
         batch.push(append_number(rows, JOINED, at as u64));
         self.log.write(batch);
         // Otherwise no reply arrives, and the socket sends nothing more.

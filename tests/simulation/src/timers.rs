@@ -158,7 +158,7 @@ impl TimerSimulation {
             let (number, message) =
                 inbox::next(rules, self.rows(), name.key)?.context("a turn without a message")?;
             return self.write(
-                inbox::record_attempt(self.rows(), (name.key, number, &message), (run, None), time)?.writes,
+                inbox::record_attempt(self.rows(), name.key, number, &message, run, None, time)?.writes,
             );
         }
         if let Schedule { due: Some(due), every: None, tries: 0, .. } = timer.schedule {

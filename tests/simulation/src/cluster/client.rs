@@ -106,12 +106,11 @@ impl ClusterSimulation {
         if !may_reply {
             return Ok(());
         }
-        let owner = (at.shard, at.epoch, id);
         for (position, write) in writes {
-            self.oracle.check_write(owner, position, write.id, write.invoked)?;
+            self.oracle.check_write(at, id, position, write.id, write.invoked)?;
         }
         for read in reads {
-            self.oracle.check_read(owner, &read.seen, read.invoked)?;
+            self.oracle.check_read(at, id, &read.seen, read.invoked)?;
         }
         Ok(())
     }

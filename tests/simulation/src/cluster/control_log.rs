@@ -93,21 +93,22 @@ impl AppliedState {
     /// Applies the next entry, and returns the changed shards and any other changes.
     pub(super) fn apply(
         &mut self,
-        (written, decision): &(Term, LeaderDecision),
+        written: Term,
+        decision: &LeaderDecision,
     ) -> (ChangedShards, NonShardChanges) {
         self.index += 1;
         let changed = match decision {
             LeaderDecision::Blank => Vec::new(),
             LeaderDecision::Propose(changes) => self.control.apply_propose(self.index, changes),
             LeaderDecision::Commit(decided, epoch, shards) => {
-                self.control.apply_commit_with_rules(self.rules, (*written, *decided), *epoch, shards)
+                self.control.apply_commit_with_rules(self.rules, written, *decided, *epoch, shards)
             }
             LeaderDecision::Members(members) => {
                 self.members.clone_from(members);
                 Vec::new()
             }
             LeaderDecision::BoundLeases(decided, ms) => {
-                self.leases.apply(*written, *decided, *ms);
+                self.leases.apply(written, *decided, *ms);
                 Vec::new()
             }
         };
@@ -147,9 +148,8 @@ impl ControlLog {
 
     /// Commits an entry and returns the new length of the log.
     pub(super) fn commit(&mut self, term: Term, decision: LeaderDecision) -> u64 {
-        let entry = (term, decision);
-        self.newest.apply(&entry);
-        self.entries.push(entry);
+        self.newest.apply(term, &decision);
+        self.entries.push((term, decision));
         self.len()
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 
 use super::disk::EntryValue;
 
@@ -107,7 +108,8 @@ impl Oracle {
     /// Records and checks an acknowledged write.
     pub(super) fn check_write(
         &mut self,
-        (shard, epoch, node): (ShardId, Epoch, NodeId),
+        ShardEpoch { shard, epoch }: ShardEpoch,
+        node: NodeId,
         position: Position,
         id: u64,
         invoked: Invocation,
@@ -121,7 +123,8 @@ impl Oracle {
     /// missing.
     pub(super) fn check_read(
         &mut self,
-        (shard, epoch, node): (ShardId, Epoch, NodeId),
+        ShardEpoch { shard, epoch }: ShardEpoch,
+        node: NodeId,
         seen: &[EntryValue],
         invoked: Invocation,
     ) -> Result<(), Violation> {
@@ -146,7 +149,8 @@ impl Oracle {
     /// Checks that a node that starts serving a shard with the log `seen` has every acknowledged write.
     pub(super) fn check_serving(
         &self,
-        (shard, epoch, node): (ShardId, Epoch, NodeId),
+        ShardEpoch { shard, epoch }: ShardEpoch,
+        node: NodeId,
         seen: &[EntryValue],
     ) -> Result<(), Violation> {
         let history = &self.shards[shard.index()];

@@ -108,8 +108,8 @@ impl ClusterSimulation {
         }
         // The applied state may be ahead of the notifications that the cores have received.
         for _ in 0..batch_size {
-            if let Some(entry) = self.log.entry(process.applied.index) {
-                let (changed, others) = process.applied.apply(entry);
+            if let Some((term, decision)) = self.log.entry(process.applied.index) {
+                let (changed, others) = process.applied.apply(*term, decision);
                 changes.push((changed, process.applied.control.newest_proposal(), others));
             }
         }

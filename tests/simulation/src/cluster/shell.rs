@@ -194,7 +194,7 @@ impl ClusterSimulation {
             process.served.insert(shard.shard, ServedShard { epoch: shard.epoch, ..ServedShard::default() });
             process.held.remove(&shard.shard);
         }
-        self.oracle.check_serving((shard.shard, shard.epoch, id), &seen)
+        self.oracle.check_serving(shard, id, &seen)
     }
 
     fn apply_state(&mut self, id: NodeId, shard: ShardId, upto: Position) -> Result<(), Violation> {

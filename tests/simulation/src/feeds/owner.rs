@@ -133,7 +133,7 @@ impl FeedOwner {
             }
         };
         let (mut batch, notification) =
-            feed::resolve_staged(self.rules, rows, (KEY, staged), self.random.bits() as u32)?;
+            feed::resolve_staged(self.rules, rows, KEY, staged, self.random.bits() as u32)?;
         batch.push(write);
         Ok((batch, notification))
     }
@@ -157,7 +157,7 @@ impl FeedOwner {
             }
         };
         self.subscribed_nodes.insert(client % NODES);
-        let cursor = feed::resume_cursor(self.rules, self.log.rows(), (KEY, head), after)?;
+        let cursor = feed::resume_cursor(self.rules, self.log.rows(), KEY, head, after)?;
         let reply = FeedPacket::Reply(client, number, state.map(|state| (state, cursor)));
         self.gated.push((reply_gate(self.rules, self.log.last()), reply, after));
         Ok(())

@@ -137,7 +137,7 @@ impl MessageSimulation {
             );
         }
         self.write(void, Vec::new());
-        SenderOperation::Finished(route, Ok(DeliveryProgress::Made))
+        SenderOperation::Finished(route, Ok(DeliveryProgress::Delivered))
     }
 
     fn dispatch(
@@ -152,10 +152,10 @@ impl MessageSimulation {
         let shard_of =
             |key: Result<&str, _>| Ok(control.shard_of(key.ok().context(OWN_ROWS)?).unwrap_or(UNROUTABLE));
         let shards: Vec<ShardId> = batch.keys().map(shard_of).collect::<Result<_>>()?;
-        let moved = batch.reroute(self.rules, &shards, (self.naming(), control.index))?;
+        let moved = batch.reroute(self.rules, &shards, self.naming(), control.index)?;
         if !moved.is_empty() {
             self.write(moved, Vec::new());
-            return Ok(SenderOperation::Finished(route, Ok(DeliveryProgress::Made)));
+            return Ok(SenderOperation::Finished(route, Ok(DeliveryProgress::Delivered)));
         }
         if route.shard != UNROUTABLE {
             self.last_request += 1;

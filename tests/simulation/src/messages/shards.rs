@@ -81,7 +81,8 @@ impl StateLog {
 /// sender and receiver.
 pub(super) fn find_violation(
     finished: &[TrackedMessage],
-    (required, optional): (&BTreeSet<TrackedMessage>, &BTreeSet<TrackedMessage>),
+    required: &BTreeSet<TrackedMessage>,
+    optional: &BTreeSet<TrackedMessage>,
     in_order: impl Fn(&TrackedMessage) -> bool,
 ) -> Option<String> {
     let mut seen = BTreeSet::new();

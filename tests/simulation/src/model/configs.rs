@@ -46,12 +46,13 @@ pub struct ModelConfig {
 impl ModelConfig {
     fn new(
         name: &'static str,
-        initial: (NodeNumber, &'static [NodeNumber]),
+        owner: NodeNumber,
+        replicas: &'static [NodeNumber],
         candidates: &[(NodeNumber, &'static [NodeNumber])],
     ) -> ModelConfig {
         ModelConfig {
             name,
-            initial,
+            initial: (owner, replicas),
             candidates: candidates.to_vec(),
             in_order: false,
             proposals: 1,
@@ -76,7 +77,7 @@ impl ModelConfig {
 pub fn configs() -> Vec<ModelConfig> {
     const ABC: &[NodeNumber] = &[1, 2, 3];
     const BCD: &[NodeNumber] = &[2, 3, 4];
-    let single = |name, owner, replicas| ModelConfig::new(name, (1, ABC), &[(owner, replicas)]);
+    let single = |name, owner, replicas| ModelConfig::new(name, 1, ABC, &[(owner, replicas)]);
     vec![
         // Three nodes; the owner changes.
         single("move", 2, ABC),
@@ -102,7 +103,7 @@ pub fn configs() -> Vec<ModelConfig> {
         ModelConfig { prompt_acks: true, ..single("two moves, crash", 2, ABC).with_limits(2, 1, 1) },
         ModelConfig {
             prompt_acks: true,
-            ..ModelConfig::new("two owners", (1, ABC), &[(2, ABC), (3, ABC)]).with_limits(2, 1, 0)
+            ..ModelConfig::new("two owners", 1, ABC, &[(2, ABC), (3, ABC)]).with_limits(2, 1, 0)
         },
         ModelConfig {
             prompt_acks: true,
@@ -114,49 +115,47 @@ pub fn configs() -> Vec<ModelConfig> {
         ModelConfig { prompt_acks: true, ..single("new replicas", 4, BCD) },
         ModelConfig {
             prompt_acks: true,
-            ..ModelConfig::new("new replicas and back", (1, ABC), &[(4, BCD), (1, ABC)]).with_limits(2, 1, 0)
+            ..ModelConfig::new("new replicas and back", 1, ABC, &[(4, BCD), (1, ABC)]).with_limits(2, 1, 0)
         },
         // Other numbers of replicas.
         ModelConfig {
             prompt_acks: true,
-            ..ModelConfig::new("two replicas", (1, &[1, 2]), &[(2, &[2, 3]), (1, &[1, 2])])
-                .with_limits(2, 1, 0)
+            ..ModelConfig::new("two replicas", 1, &[1, 2], &[(2, &[2, 3]), (1, &[1, 2])]).with_limits(2, 1, 0)
         },
         ModelConfig {
             prompt_acks: true,
-            ..ModelConfig::new("one to two", (1, &[1]), &[(2, &[1, 2])]).with_limits(2, 1, 1)
+            ..ModelConfig::new("one to two", 1, &[1], &[(2, &[1, 2])]).with_limits(2, 1, 1)
         },
         ModelConfig {
             prompt_acks: true,
-            ..ModelConfig::new("one to three", (1, &[1]), &[(1, ABC)]).with_limits(1, 1, 1)
+            ..ModelConfig::new("one to three", 1, &[1], &[(1, ABC)]).with_limits(1, 1, 1)
         },
         // The effect of a commit that arrives too late.
         ModelConfig {
             in_order: true,
             prompt_acks: true,
-            ..ModelConfig::new("no log to go by", (1, ABC), &[(2, ABC), (4, &[4]), (4, &[4])])
+            ..ModelConfig::new("no log to go by", 1, ABC, &[(2, ABC), (4, &[4]), (4, &[4])])
                 .with_limits(3, 1, 0)
         },
         // A log is dropped and then needed again.
         ModelConfig {
-            ..ModelConfig::new("given up", (1, ABC), &[(4, &[2, 4]), (3, ABC)]).with_limits(2, 2, 1)
+            ..ModelConfig::new("given up", 1, ABC, &[(4, &[2, 4]), (3, ABC)]).with_limits(2, 2, 1)
         },
         ModelConfig {
             in_order: true,
-            ..ModelConfig::new("three in order", (1, ABC), &[(2, ABC), (3, ABC), (2, ABC)])
-                .with_limits(3, 2, 0)
+            ..ModelConfig::new("three in order", 1, ABC, &[(2, ABC), (3, ABC), (2, ABC)]).with_limits(3, 2, 0)
         },
         ModelConfig {
-            ..ModelConfig::new("two owners, two writes", (1, ABC), &[(2, ABC), (3, ABC)]).with_limits(2, 2, 0)
+            ..ModelConfig::new("two owners, two writes", 1, ABC, &[(2, ABC), (3, ABC)]).with_limits(2, 2, 0)
         },
         ModelConfig {
             probe: true,
             in_order: true,
-            ..ModelConfig::new("probes", (1, ABC), &[(2, ABC), (3, ABC)]).with_limits(2, 3, 0)
+            ..ModelConfig::new("probes", 1, ABC, &[(2, ABC), (3, ABC)]).with_limits(2, 3, 0)
         },
         ModelConfig {
             in_order: true,
-            ..ModelConfig::new("two in order", (1, ABC), &[(2, ABC), (3, ABC)]).with_limits(2, 2, 1)
+            ..ModelConfig::new("two in order", 1, ABC, &[(2, ABC), (3, ABC)]).with_limits(2, 2, 1)
         },
         ModelConfig { truncate: true, ..single("snapshots, two writes", 3, ABC).with_limits(1, 3, 0) },
         ModelConfig {
@@ -170,12 +169,12 @@ pub fn configs() -> Vec<ModelConfig> {
             truncate: true,
             learn: true,
             acknowledge_again: true,
-            ..ModelConfig::new("everything", (1, ABC), &[(4, BCD), (1, ABC), (2, ABC), (2, &[2, 4])])
+            ..ModelConfig::new("everything", 1, ABC, &[(4, BCD), (1, ABC), (2, ABC), (2, &[2, 4])])
                 .with_limits(3, 3, 2)
         },
         ModelConfig {
             sync: SyncMode::Late,
-            ..ModelConfig::new("three, much", (1, ABC), &[(2, ABC), (3, ABC)]).with_limits(3, 3, 2)
+            ..ModelConfig::new("three, much", 1, ABC, &[(2, ABC), (3, ABC)]).with_limits(3, 3, 2)
         },
         // Truncated logs, snapshots, learners.
         ModelConfig { truncate: true, prompt_acks: true, ..single("snapshots", 2, ABC) },

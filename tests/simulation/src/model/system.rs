@@ -144,6 +144,7 @@ impl Model {
         let node = state.node_mut(id);
         let cx = self.context(node, id);
         step(&mut node.core, &cx, &node.row, &mut effects);
+        node.core.check_invariants(self.rules);
         let writes = |effect: &ShardEffect| matches!(effect, ShardEffect::Seal(_) | ShardEffect::Write(_));
         if effects.iter().any(writes) {
             node.disk.seq += 1;
@@ -331,7 +332,7 @@ impl Model {
             }
             ModelMessage::Snapshot { to, from, epoch, base, cells } => {
                 self.step_with(state, *to, cells.clone(), |core, cx, _, out| {
-                    core.install(cx, (node(from), *epoch), *base, SnapshotId(0), out);
+                    core.install(cx, node(from), *epoch, *base, SnapshotId(0), out);
                 });
             }
             ModelMessage::SealAck { .. } | ModelMessage::Confirm { .. } => {}

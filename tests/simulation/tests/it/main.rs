@@ -1,4 +1,5 @@
-//! Tests the protocol by model checking, by cluster simulation, and with each of its rules disabled.
+//! Tests the protocol by model checking, by cluster simulation, in scripted scenarios, and with each of its
+//! rules disabled.
 
 mod bootstrap;
 mod broken_rules;
@@ -6,5 +7,6 @@ mod clusters;
 mod model;
 mod repair;
 mod scale;
+mod scenarios;
 mod terms;
 mod tolerance;

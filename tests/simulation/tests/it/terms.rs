@@ -79,7 +79,7 @@ fn is_taken_over_under_a_lease(rules: WithoutRule) -> bool {
     // The first leader's commit is also forwarded, and is appended in the second term.
     for command in commands {
         if let LeaderCommand::Commit { epoch, term, shards, .. } = command {
-            control.apply_commit_with_rules(rules, (Term(2), term), epoch, &shards);
+            control.apply_commit_with_rules(rules, Term(2), term, epoch, &shards);
         }
     }
     control.committed().epoch(SHARD) == Epoch(3) && lease.is_live(at(1430))
